@@ -5,7 +5,7 @@
 #	zookeeper_jars			the same of the last Kafka that runs with ZooKeeper
 #	cloudevents_jars		the same of the CloudEvents library for Kafka
 #	mirror_jars				the same of MirrorMaker 2
-#	mybatis_jars			the same of MyBatis for Spring Boot 4
+#	mybatis_jars			the same of MyBatis
 #	checkstyle_jars, pmd_jars	the same of the linters for Java
 #	hash_peers all|rust		prints the folder with other makers of canonical JSON
 #	libraries python|node|orm|go|java|maven|lint|kubernetes|flyway|liquibase|zig
@@ -24,8 +24,6 @@ KAFKA_42_VERSION=4.2.2 # the client of Spring Boot 4.1, whose poll may return be
 CLOUDEVENTS_VERSION=4.0.1
 MYBATIS_VERSION=3.6.0
 MYBATIS_SPRING_VERSION=4.1.0
-# The Java package is built with the Spring Boot of its pom.xml, and also run with this one.
-BOOT_4_VERSION=4.2.1
 CHECKSTYLE_VERSION=14.6.0
 PMD_VERSION=7.28.0 # the newest pmd-cli that could be fetched
 KUBERNETES_VALIDATE=kubernetes-validate==1.37.0

@@ -79,7 +79,7 @@ class Inboxes(Bench):
         self.measure('Java', JAVA)
 
     def java_own(self):
-        """InboxConsumer against an inbox in a listener."""
+        """A bean of InboxConsumer against an annotated listener."""
         port = os.environ['PGPORT']
         self.compare_with_listener('InboxConsumer, loopback', port)
         with Link(port, DELAY_MS) as link:

@@ -2,52 +2,45 @@ package shop.tenants;
 
 import idem.Idem;
 import idem.Inbox;
+import idem.InboxConsumer;
+import idem.Message;
 import java.nio.charset.StandardCharsets;
 import java.util.Map;
-import java.util.concurrent.ConcurrentHashMap;
-import org.apache.kafka.clients.consumer.ConsumerRecord;
-import org.apache.kafka.common.header.Header;
-import org.springframework.kafka.annotation.KafkaListener;
-import org.springframework.scheduling.annotation.Scheduled;
-import org.springframework.stereotype.Component;
+import javax.sql.DataSource;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.kafka.core.ConsumerFactory;
 
-/** A listener for all tenants. Each has a consumer name of its own, so that tenants can share a database. */
-@Component
+/** A consumer for each tenant. It and its effect use that tenant's own pool, and never the routing data source. */
 class Loyalty {
-    private final Map<String, Inbox> inboxes = new ConcurrentHashMap<>();
-    private final Tenants tenants;
-    private final Idem idem;
-    private final Wallets wallets;
-    private final Inbox withoutTenant;
+    private static final String TOPIC = "shop.orders";
 
-    Loyalty(Tenants tenants, Idem idem, Wallets wallets) {
-        this.tenants = tenants;
-        this.idem = idem;
-        this.wallets = wallets;
-        tenants.all().forEach(this::inboxOf);   // so that idem sees at the start that this listener has inboxes
-        withoutTenant = idem.inbox("loyalty-without-tenant", message -> {
-            throw new IllegalArgumentException("no tenant header; send the event with one, and discard this letter");
-        }).ordered(false);
+    /** Each has a name and a group of its own, so it reads the whole topic, and tenants can share a database. */
+    static InboxConsumer consumerOf(String tenant, DataSource pool, Wallets wallets, ConsumerFactory<?, ?> kafka) {
+        var idem = new Idem(pool, new JdbcTransactionManager(pool));
+        var db = new JdbcTemplate(pool);
+        Inbox.Effect addPoint = message -> {
+            if (tenant.equals(tenantOf(message))) {
+                wallets.addPoint(db, message);
+            }
+        };
+        String name = "loyalty:" + tenant;
+        Inbox inbox = idem.inboxByType(name, Map.of("order-placed", addPoint)).ignoredTypes("order-cancelled");
+        return InboxConsumer.of(inbox, kafka, TOPIC).group(name);
     }
 
-    Inbox inboxOf(String tenant) {
-        return inboxes.computeIfAbsent("loyalty:" + tenant, name ->
-            idem.inboxByType(name, Map.of("order-placed", wallets::addPoint)).ignoredTypes("order-cancelled"));
+    /** Every tenant passes over an event without the header, so this one keeps it as a dead letter. */
+    static InboxConsumer consumerWithoutTenant(Idem idem, ConsumerFactory<?, ?> kafka) {
+        Inbox inbox = idem.inbox("loyalty-without-tenant", message -> {
+            if (tenantOf(message) == null) {
+                throw new IllegalArgumentException("no tenant header; send a new event with one, and discard this");
+            }
+        });
+        return InboxConsumer.of(inbox.ordered(false), kafka, TOPIC).group("loyalty-without-tenant");
     }
 
-    @KafkaListener(id = "loyalty", topics = "shop.orders")
-    void handle(ConsumerRecord<byte[], byte[]> record) {
-        Header header = record.headers().lastHeader("tenant");
-        if (header == null || header.value() == null) {
-            withoutTenant.consume(record);      // a dead letter in the default data source
-            return;
-        }
-        String tenant = new String(header.value(), StandardCharsets.UTF_8);
-        tenants.runAs(tenant, () -> inboxOf(tenant).consume(record));
-    }
-
-    @Scheduled(fixedDelay = 1000)
-    void retryDeadLetters() {
-        tenants.forEach(tenant -> inboxOf(tenant).handleRequeued());
+    private static String tenantOf(Message message) {
+        byte[] tenant = message.header("tenant");
+        return tenant == null ? null : new String(tenant, StandardCharsets.UTF_8);
     }
 }

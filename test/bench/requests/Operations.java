@@ -1,7 +1,7 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.ObjectMapper;
 import com.zaxxer.hikari.HikariDataSource;
 import idem.Call;
 import idem.Idem;
@@ -169,11 +169,11 @@ final class Operations {
     }
 
     private void update(String name, Object... values) {
-        db.update(statements.get(name).asText(), values);
+        db.update(statements.get(name).asString(), values);
     }
 
     /** The first column. */
     private List<String> query(String name, Object... values) {
-        return db.query(statements.get(name).asText(), (row, _) -> row.getString(1), values);
+        return db.query(statements.get(name).asString(), (row, _) -> row.getString(1), values);
     }
 }

@@ -61,4 +61,9 @@
     <property name="checks" value="Javadoc"/>
     <property name="files" value="^(?!(.*/)?src/main/java/idem/[^/]+$)"/>
   </module>
+  <!-- It needs a getter with an unusual name. -->
+  <module name="SuppressionSingleFilter">
+    <property name="checks" value="MethodName"/>
+    <property name="files" value="Jackson2FormatTest.java$"/>
+  </module>
 </module>

@@ -8,7 +8,7 @@
 
 stacks=(psycopg plain-async-psycopg plain-django sqlalchemy-psycopg async-sqlalchemy-psycopg
 	plain-async-sqlalchemy-asyncpg flask plain-async-fastapi node-pg plain-node-prisma node-drizzle plain-node-kysely
-	jdbc-boot3 plain-jdbc-boot4 jpa-boot3 plain-jpa-boot4)
+	jdbc plain-jdbc jpa-listener plain-jpa)
 [ -z "${IDEM_STACKS:-}" ] || read -ra stacks <<<"$IDEM_STACKS"
 
 on_stack() (

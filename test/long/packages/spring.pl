@@ -85,11 +85,10 @@ append_to_file("$folder/first/src/main/java/shop/Orders.java", <<~"JAVA");
 	JAVA
 my @guide_tests = map { s{"/orders"}{"/v1/orders"}gr } listings_of($guide, 'Test the handler', 'java');
 
-# The tests of docs/testing.md and docs/existing-spring-service.md, with the imports of that Spring Boot.
+# The tests of docs/testing.md and docs/existing-spring-service.md.
 sub save_slices
 {
-	my ($boot) = @_;
-	my @slices = $boot =~ /^3/ ? qw(test.autoconfigure.jdbc test.autoconfigure.web.servlet) : qw(jdbc.test.autoconfigure webmvc.test.autoconfigure);
+	my @slices = qw(jdbc.test.autoconfigure webmvc.test.autoconfigure);
 	my @imports = (
 		qw(idem java.util org.junit.jupiter.api),
 		(map { "org.springframework.$_" } qw(beans.factory.annotation boot.autoconfigure boot.test.context jdbc.core transaction.annotation test.web.servlet test.context.bean.override.mockito)),
@@ -97,27 +96,25 @@ sub save_slices
 		(map { "static org.$_" } qw(junit.jupiter.api.Assertions mockito.Mockito)),
 		map { "static org.springframework.test.web.servlet.$_" } qw(request.MockMvcRequestBuilders result.MockMvcResultMatchers));
 
-	unlink "$folder/first/src/test/java/shop/OrdersTest.java";
 	return append_to_file("$folder/first/src/test/java/shop/OrdersTest.java",
 		join '', "package shop;\n", (map { "import $_.*;\n" } @imports),
 		listing_of('docs/testing.md', "Spring's test slices", 'java'), @guide_tests);
 }
 
-foreach my $boot (slurp_file('clients/java/pom.xml') =~ /<boot.version>(.*)</, slurp_file('test/lib.sh') =~ /^BOOT_4_VERSION=(\S+)/m)
-{
-	system_or_bail('rm', '-rf', "$folder/first/target");
-	save_slices($boot);
-	like(maven('first', "-Dboot.version=$boot", $boot =~ /^3/ ? () : '-Pboot4', "-Dspring.datasource.url=$server/shop_test", '-Dspring.datasource.username=shop_app', 'package'),
-		qr/Tests run: 4, Failures: 0, Errors: 0, Skipped: 0$/m, "Spring Boot $boot: the test slices pass");
-	my $shop = Idem::Shop->new("boot$boot", $node, 'java', '-jar', "$folder/first/target/first-1.jar", '--server.address=127.0.0.1',
-		'--server.port=' . PORT, "--spring.datasource.url=$server/shop", '--spring.datasource.username=shop_app');
-	my $first = $shop->answer_to(key("key-$boot"));
-	like($first, qr/^201 no \{"order":"[-0-9a-f]{36}"\}$/, "Spring Boot $boot: an order is placed");
-	is($shop->answer_to(key("key-$boot")), $first =~ s/no/yes/r, "Spring Boot $boot: and replayed");
-	like($shop->answer_to(key(undef)), qr/^400 no .*"idempotency_key_missing"/, "Spring Boot $boot: a missing key is a 400, despite a catch-all handler");
-	$shop->stop;
-}
-is($node->value('SELECT (SELECT count(*) FROM orders), count(*) FROM idem.outbox', 'shop'), '2|2', 'each has one row and one event');
+save_slices();
+like(maven('first', "-Dspring.datasource.url=$server/shop_test", '-Dspring.datasource.username=shop_app', 'package'),
+	qr/Tests run: 4, Failures: 0, Errors: 0, Skipped: 0$/m, 'the test slices pass');
+my $shop = Idem::Shop->new('first', $node, 'java', '-jar', "$folder/first/target/first-1.jar",
+	'--server.address=127.0.0.1', '--server.port=' . PORT, "--spring.datasource.url=$server/shop",
+	'--spring.datasource.username=shop_app');
+my $first = $shop->answer_to(key('key'));
+like($first, qr/^201 no \{"order":"[-0-9a-f]{36}"\}$/, 'an order is placed');
+is($shop->answer_to(key('key')), $first =~ s/no/yes/r, 'and replayed');
+like($shop->answer_to(key(undef)), qr/^400 no .*"idempotency_key_missing"/,
+	'a missing key is a 400, despite a catch-all handler');
+$shop->stop;
+is($node->value('SELECT (SELECT count(*) FROM orders), count(*) FROM idem.outbox', 'shop'), '1|1',
+	'it has one row and one event');
 
 # ---- payments and seats ----
 

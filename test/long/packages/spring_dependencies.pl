@@ -47,13 +47,15 @@ sub packs_parcel
 	return is($node->value("SELECT count(*) FROM parcel WHERE name = '$name'"), 1, "$name: its effect writes a row");
 }
 
-my @optional = map { m{<groupId>(.*?)<.*?<artifactId>(.*?)<}s && ($1 =~ tr{.}{/}r) . "/$2" } grep { /<optional>true/ } split /<dependency>/, $pom;
+# The service's own starter for JDBC brings two of them.
+my @optional = map { m{<groupId>(.*?)<.*?<artifactId>(.*?)<}s && ($1 =~ tr{.}{/}r) . "/$2" }
+  grep { /<optional>true/ && !/spring-boot-jdbc|HikariCP/ } split /<dependency>/, $pom;
 ok(@optional > 0, 'the pom has optional libraries');
 is_deeply([ grep { my $path = $_; grep { m{/\Q$path\E/} } @resolved } @optional ], [], 'Maven gives the service none of them');
 packs_parcel('as Maven resolves it', @resolved);
 
 # One library must not make the package count on another.  Spring Data and jOOQ have needs of their own.
-my @others = grep { !m{/spring-data-|/jooq|/aspectj|/spring-aspects} } split /:/, slurp_file("$libraries/boot3");
+my @others = grep { !m{/spring-data-|/jooq|/aspectj|/spring-aspects} } split /:/, slurp_file("$libraries/class-path");
 foreach my $path ($ENV{IDEM_LONG} ? @optional : ())
 {
 	packs_parcel("all but $path", @resolved, grep { !m{/\Q$path\E/} } @others);
@@ -63,8 +65,10 @@ if ($ENV{IDEM_LONG})
 {
 	IPC::Run::run([ 'bash', '-c', '. test/lib.sh && mybatis_jars' ], '>', \my $jars) or BAIL_OUT('no jars');
 	chomp $jars;
-	my @boot4 = grep { !m{(?:jooq|-data-|aspect|hibernate|jpa)[^/]*$} } split /:/, slurp_file("$libraries/boot4");
-	my $path = join ':', "$folder/classes", "$folder/clients/java/target/classes", glob("$jars/mybatis*.jar"), @boot4;
+	my @without_jpa = grep { !m{(?:jooq|-data-|aspect|hibernate|jpa)[^/]*$} }
+	  split /:/, slurp_file("$libraries/class-path");
+	my $path = join ':', "$folder/classes", "$folder/clients/java/target/classes", glob("$jars/mybatis*.jar"),
+	  @without_jpa;
 	system_or_bail(qw(javac -proc:none -cp), $path, '-d', "$folder/classes",
 		'test/support/clients/spring-remedies/Remedies.java');
 	$node->value(q{CREATE SEQUENCE numbers; GRANT USAGE ON numbers TO service;

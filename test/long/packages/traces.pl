@@ -22,7 +22,7 @@ my $node = Idem::Cluster->start_new('main', kafka => $kafka, conf => "listen_add
 $node->value(q{CREATE ROLE service LOGIN; SELECT idem.grant_rights('application', 'service'), idem.grant_rights('consumer', 'service');
 	CREATE TABLE seen (event_type text, trace text, parent text); GRANT INSERT ON seen TO service});
 
-my $jars = slurp_file((library('java') // die 'no Java libraries') . ($ENV{IDEM_LONG} ? '/boot4' : '/boot3'));
+my $jars = slurp_file((library('java') // die 'no Java libraries') . '/class-path');
 my $class_path = join ':', $ENV{IDEM_JAVA_PACKAGE},
   grep { !m{(?:/jooq|-data-|aspect|hibernate|jakarta.persistence|spring-orm|-jpa)[^/]*$} } split /:/, $jars;
 

@@ -35,7 +35,7 @@ def build_member(client: str, folder: Path) -> list[str]:
         return [f'{os.environ["IDEM_PYTHON_LIBRARIES"]}/bin/python', f'{HERE}/members/member.py']
     if client in ('kafkajs', 'platformatic'):
         return ['node', f'{HERE}/members/member.cjs']
-    jars = Path(os.environ['IDEM_JAVA_LIBRARIES'], 'boot3').read_text()
+    jars = Path(os.environ['IDEM_JAVA_LIBRARIES'], 'class-path').read_text()
     package = os.environ['IDEM_JAVA_PACKAGE']
     subprocess.run(['javac', '-J-XX:TieredStopAtLevel=1', '-proc:none', '-parameters', '-d', folder / 'classes',
                     '-cp', f'{package}:{jars}', HERE / 'members/Member.java'], check=True)

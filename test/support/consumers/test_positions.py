@@ -21,7 +21,7 @@ MEMBERS = {
     'aiokafka': [sys.executable, 'test/support/consumers/consumer.py'],
     'kafkajs': ['node', 'test/support/consumers/consumer.cjs'],
     'platformatic': ['node', 'test/support/consumers/consumer.cjs'],
-    'spring-own': ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', 'idem.OwnMember'],
+    'spring': ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', 'idem.Listener'],
 }
 EMITS = 50  # the effect of an event with this number or a higher one emits
 SCHEMA = f"""

@@ -10,7 +10,7 @@ versions_for_java_sdks() { printf '%s\n' "${JAVA_SDKS[@]}"; }
 
 install_for_java_sdks() { fetch_jars "$1" "the providers' SDKs" "${JAVA_SDKS[@]}"; }
 
-versions_for_java() { cat "$IDEM_ROOT/clients/java/pom.xml" && echo "$BOOT_4_VERSION"; }
+versions_for_java() { cat "$IDEM_ROOT/clients/java/pom.xml"; }
 
 versions_for_maven() { cat "$IDEM_ROOT"/{examples/spring,clients/java,test/support/clients/spring}/pom.xml; }
 
@@ -25,35 +25,32 @@ fetch_by_maven() {
 		mvn -q -B -f "$project/pom.xml" "-Dmaven.repo.local=$1/repository" "${@:3}"
 }
 
-# For the Java package, with the class path of its tests for each Spring Boot.
+# For the Java package.  The file class-path has the libraries of its tests.
 install_for_java() {
-	fetch_by_maven "$1" clients/java install dependency:build-classpath "-Dmdep.outputFile=$1/boot3" &&
-		rm -r "$1/repository/idem" &&
-		fetch_by_maven "$1" clients/java package dependency:build-classpath "-Dmdep.outputFile=$1/boot4" \
-			"-Dboot.version=$BOOT_4_VERSION"
+	fetch_by_maven "$1" clients/java install dependency:build-classpath "-Dmdep.outputFile=$1/class-path" &&
+		rm -r "$1/repository/idem"
 }
 
 # For the Spring example, and for a project that depends on the installed package.
 install_for_maven() {
 	fetch_by_maven "$1" examples/spring package && fetch_by_maven "$1" clients/java install &&
-		fetch_by_maven "$1" test/support/clients/spring package &&
-		fetch_by_maven "$1" test/support/clients/spring package -Pboot4 "-Dboot.version=$BOOT_4_VERSION" &&
-		rm -r "$1/repository/idem"
+		fetch_by_maven "$1" test/support/clients/spring package && rm -r "$1/repository/idem"
 }
 
-# build_java FOLDER	the package and its tests, as its own Spring Boot compiles them.
+# build_java FOLDER	the package and its tests
 build_java() {
 	local folder=$1
 
 	mkdir -p "$folder" && cp -R clients/java/src/{main,test}/resources/. "$folder" &&
 		find clients/java/src -name '*.java' -exec javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d "$folder" \
-			-cp "$(<"$(libraries_folder java)/boot3")" {} +
+			-cp "$(<"$(libraries_folder java)/class-path")" {} +
 }
 
-# java_class_path STACK	without the optional libraries, and with JDBC without JPA
+# java_class_path jdbc|jpa|jpa-listener	without the optional libraries that this stack does not need
 java_class_path() {
-	local absent='/jooq|-data-|aspect|kafka|spring-web|spring-security|micrometer-tracing'
+	local absent='/jooq|-data-|aspect|spring-web|spring-security|micrometer-tracing|boot-health'
 
-	[[ $1 == jpa-* ]] || absent+='|hibernate|jakarta.persistence|spring-orm|-jpa'
-	tr : '\n' <"$(libraries_folder java)/${1#*-}" | grep -vE "($absent)[^/]*\$" | paste -sd:
+	[[ $1 == *-listener ]] || absent+='|kafka'
+	[[ $1 == jpa* ]] || absent+='|hibernate|jakarta.persistence|spring-orm|-jpa'
+	tr : '\n' <"$(libraries_folder java)/class-path" | grep -vE "($absent)[^/]*\$" | paste -sd:
 }

@@ -42,10 +42,10 @@ conformance() (
 	[ -n "${IDEM_LONG:-}" ] || options+=(--quick)
 	case $stack in
 		naive) service=(python3 test/conformance/naive.py) ;;
-		*-boot*)
+		jdbc | jpa*)
 			use_java_package
 			service=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$IDEM_JAVA_PACKAGE:$(java_class_path "$stack")"
-				idem.conformance.Service "${stack%-*}")
+				idem.conformance.Service "$stack")
 			;;
 		node-*)
 			use_node_package

@@ -17,7 +17,7 @@ use Idem::Shop qw(library);
 
 my $folder = PostgreSQL::Test::Utils::tempdir('sdks');
 my $class_path = join ':', $folder, $ENV{IDEM_JAVA_PACKAGE},
-  slurp_file((library('java') // die 'no Java libraries') . '/boot3'),
+  slurp_file((library('java') // die 'no Java libraries') . '/class-path'),
   (library('java_sdks') // die 'no SDKs') . '/*';
 
 system_or_bail(qw(javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -d), $folder,

@@ -19,7 +19,7 @@ use Idem::Shop qw(library);
 
 my $python = (library('python') // die 'no Python libraries') . '/bin/python';
 my $sdks = library('java_sdks') // die 'no SDKs';
-my ($spring) = run_command([ 'bash', '-c', '. test/lib.sh && java_class_path jdbc-boot3' ]);
+my ($spring) = run_command([ 'bash', '-c', '. test/lib.sh && java_class_path jdbc' ]);
 # Without a WAL sender, no commit would wait for a standby.
 my $node = Idem::Cluster->start_new('main',
 	preload => 0, conf => "listen_addresses = '127.0.0.1'\nfsync = off\nwal_level = replica\nmax_wal_senders = 1\n");

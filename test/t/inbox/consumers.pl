@@ -1,7 +1,7 @@
 # inbox.consume with two members of a group on a real Kafka: through a missing table, an outage of the database, a kill,
 # SIGTERM and a wait in a copy of the database, every event has one effect or one dead letter.  It has the clients of
-# the READMEs' listings, and with IDEM_LONG the others, and a group that moves from a listener to Java's InboxConsumer
-# (spring-own).  IDEM_CLIENTS names some.  The TypeScript member loads IDEM_NODE_PACKAGE.
+# the READMEs' listings, and with IDEM_LONG the others, and a group that an annotated listener shares with a bean of
+# InboxConsumer (spring-own).  IDEM_CLIENTS names some.  The TypeScript member loads IDEM_NODE_PACKAGE.
 #
 # needs: kafka python typescript java_package slow
 # forms: extension
@@ -24,7 +24,7 @@ use Idem::Wait;
 my $PARTITIONS = 4;
 my @clients =
   $ENV{IDEM_LONG}
-  ? qw(kafkajs spring-retryable spring-auto-commit spring-own spring-own-objects spring-own-protocol)
+  ? qw(kafkajs spring-own spring-own-objects spring-own-protocol)
   : qw(aiokafka confluent spring spring-own platformatic);
 @clients = split /,/, $ENV{IDEM_CLIENTS} if $ENV{IDEM_CLIENTS};
 my $python = (library('python') // die 'no Python libraries') . '/bin/python';
@@ -35,24 +35,18 @@ my $kafka = Idem::Kafka->new($ENV{IDEM_LONG} ? (conf => $times) : ());
 my $node = Idem::Cluster->start_new('main', preload => 0, conf => "listen_addresses = '127.0.0.1'\n");
 $node->value(q{CREATE ROLE service LOGIN; SELECT idem.grant_rights('consumer', 'service')});
 
-# The Java package with its tests, without JPA.  The clients spring and spring-own run on Spring Boot 3.5, and the others on 4.
-my $jars = library('java') // die 'no Java libraries';
-
-sub class_path
-{
-	my ($client) = @_;
-	my $boot = $client =~ /^spring(?:-own)?$/ ? 'boot3' : 'boot4';
-
-	return join ':', $ENV{IDEM_JAVA_PACKAGE},
-	  grep { !m{(?:/jooq|-data-|aspect|spring-web|hibernate|jakarta.persistence|spring-orm|-jpa)[^/]*$} } split /:/, slurp_file("$jars/$boot");
-}
+# The Java package with its tests, without JPA.
+my $unused = qr{(?:/jooq|-data-|aspect|spring-web|hibernate|jakarta.persistence|spring-orm|-jpa)[^/]*$};
+my $class_path = join ':', $ENV{IDEM_JAVA_PACKAGE},
+  grep { !/$unused/ } split /:/, slurp_file((library('java') // die 'no Java libraries') . '/class-path');
 
 sub start
 {
 	my ($client, $batch_size, $topic) = @_;
 	my $log = "$PostgreSQL::Test::Utils::log_path/" . join('_', 'consumers', $client, $batch_size, $topic // ()) . '.log';
 	my @command =
-		$client =~ /^spring/ ? (qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp), class_path($client), $client =~ /-own/ ? 'idem.OwnMember' : 'idem.Listener')
+		$client =~ /^spring/ ? (qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp), $class_path,
+			$client =~ /-own/ ? 'idem.OwnMember' : 'idem.Listener')
 	  : $client =~ /^(?:confluent|aiokafka)/ ? ($python, 'test/support/consumers/consumer.py')
 	  : ('node', 'test/support/consumers/consumer.cjs');
 	my $pid = fork // die "fork: $!";
@@ -165,7 +159,6 @@ sub try_client
 	my $in_spring = $client =~ /^spring/;
 
 	$kafka->create_topic($client, $PARTITIONS);
-	$kafka->create_topic("$client-dlt") if $client =~ /retryable/;
 	forget_events();
 	$node->value('SET client_min_messages = warning; DROP TABLE IF EXISTS credit');
 	produce($client, 1, 100);
@@ -210,20 +203,16 @@ sub try_client
 	$locker->quit;
 
 	# Without the ids, each event that is read again is credited again.
-	$node->value(q{DELETE FROM idem.inbox WHERE event_id IN (SELECT idem.inbox_id('event-' || n) FROM generate_series(1, 100) AS n)})
-	  unless $client =~ /auto-commit/;
+	$node->value(q{DELETE FROM idem.inbox
+		WHERE event_id IN (SELECT idem.inbox_id('event-' || n) FROM generate_series(1, 100) AS n)});
 	produce($client, 351, 400);
 	my $last = start_in_copy($client);
 	$node->value('SELECT idem_resume()');
 	all_done(400, "$client: after idem_resume(), it goes on exactly where SIGTERM has ended the other");
 
-	# A listener's container commits the offsets itself.
-	if (!$in_spring || $client =~ /-own/)
-	{
-		produce_in_transactions($client, 401);
-		wait_for_group($client, 1, '0 0 0 0');
-		all_done(404, "$client: the lag reaches zero after a transactional producer, whose aborted events have no effect");
-	}
+	produce_in_transactions($client, 401);
+	wait_for_group($client, 1, '0 0 0 0');
+	all_done(404, "$client: the lag reaches zero after a transactional producer, whose aborted events have no effect");
 	kill 'TERM', $last->{pid};
 	exit_status($last);
 	return;

@@ -4,5 +4,5 @@
 # needs: psycopg java alone
 # forms: both
 
-conformance jdbc-boot3 --only "^$RESTART_CASE"
-IDEM_PLAIN=1 conformance jpa-boot4 --only "^$RESTART_CASE"
+conformance jdbc --only "^$RESTART_CASE"
+IDEM_PLAIN=1 conformance jpa --only "^$RESTART_CASE"

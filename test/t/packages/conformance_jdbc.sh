@@ -4,4 +4,4 @@
 # needs: psycopg java
 # forms: extension
 
-conformance jdbc-boot3 --only "^(?!$RESTART_CASE)"
+conformance jdbc --only "^(?!$RESTART_CASE)"

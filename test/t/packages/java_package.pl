@@ -1,7 +1,6 @@
-# The Java package compiles without a warning, and passes its own tests: with Spring Boot 3.5, and with IDEM_LONG
-# also with 4.  "mvn test" leaves nothing on the server, and fails without one.
-# The listings of the README and of docs/spring-listeners.md are compiled along with the tests, and their liveness probes and the README's
-# top-up and own tests are run.
+# The Java package compiles without a warning, and passes its own tests.  "mvn test" leaves nothing on the server, and
+# fails without one.  The listings of the README are compiled along with the tests, and its top-up and own tests
+# are run.
 #
 # needs: java slow
 # forms: plain
@@ -22,29 +21,40 @@ my $OBJECTS = 'SELECT ARRAY(SELECT datname FROM pg_database UNION SELECT rolname
 
 my $TOP_UP_TEST = <<~'JAVA';
 	class TopUpTest {
-		final ShopTest shop = new ShopTest();
+		final DataSource database = new DriverManagerDataSource("jdbc:postgresql://localhost/shop_test", "shop_app", "");
+		final JdbcTemplate db = new JdbcTemplate(database);
+		final AnnotationConfigApplicationContext spring = new AnnotationConfigApplicationContext();
+		Idem idem;
 		final List<String> keys = new ArrayList<>();
 
 		@BeforeEach
-		void reset() { shop.db.execute("SELECT idem.test_reset(); TRUNCATE payment; UPDATE wallet SET cents = 0"); }
+		void start() {
+			spring.registerBean(Idem.class, () -> new Idem(database, new JdbcTransactionManager(database)));
+			spring.register(IdemAutoConfiguration.class);
+			spring.refresh();
+			idem = spring.getBean(Idem.class);
+			reset();
+		}
+
+		void reset() { db.execute("SELECT idem.test_reset(); TRUNCATE payment; UPDATE wallet SET cents = 0"); }
 
 		@AfterEach
-		void close() { shop.idem.close(); }
+		void close() { spring.close(); }
 
 		int topUp(Payments.Bank bank, String key) {
-			var controller = new TopUps(new Payments(shop.idem, shop.db, bank, "test"));
+			var controller = new TopUps(new Payments(idem, db, bank));
 			return controller.topUp(key, "{}".getBytes()).getStatusCode().value();
 		}
 
 		List<String> states() {
-			return shop.db.queryForList("SELECT state || ' ' || cents FROM payment, wallet", String.class);
+			return db.queryForList("SELECT state || ' ' || cents FROM payment, wallet", String.class);
 		}
 
 		/** Sets the row's state, as a webhook would, and then gives that answer or none. */
 		Payments.Bank bank(String meanwhile, String answer) {
 			return (key, topUp, timeout) -> {
 				keys.add(key);
-				try (var db = shop.database.getConnection(); var update = db.createStatement()) {
+				try (var connection = database.getConnection(); var update = connection.createStatement()) {
 					update.execute("UPDATE payment SET state = '" + meanwhile + "'");
 				} catch (java.sql.SQLException error) {
 					throw new AssertionError(error);
@@ -56,7 +66,7 @@ my $TOP_UP_TEST = <<~'JAVA';
 			};
 		}
 
-		void endLease() { shop.db.execute("SELECT idem.test_end_lease(42, 'a')"); }
+		void endLease() { db.execute("SELECT idem.test_end_lease(42, 'a')"); }
 
 		@Test
 		void eachKeyCreditsTheWalletOnce() {
@@ -67,8 +77,8 @@ my $TOP_UP_TEST = <<~'JAVA';
 		@Test
 		void springWiresItsBeans() {
 			try (var context = new AnnotationConfigApplicationContext()) {
-				context.getBeanFactory().registerSingleton("idem", shop.idem);
-				context.getBeanFactory().registerSingleton("db", shop.db);
+				context.getBeanFactory().registerSingleton("idem", idem);
+				context.getBeanFactory().registerSingleton("db", db);
 				context.register(Payments.class, TopUps.class);
 				context.refresh();
 				context.getBean(TopUps.class).topUp("a", "{}".getBytes());
@@ -88,7 +98,7 @@ my $TOP_UP_TEST = <<~'JAVA';
 			assertEquals(503, topUp(bank("PENDING", null), "a"));
 			endLease();
 			assertEquals(201, topUp(bank("PENDING", "PAID"), "a"));
-			String callKey = shop.db.queryForObject("SELECT call_key FROM payment", String.class);
+			String callKey = db.queryForObject("SELECT call_key FROM payment", String.class);
 			assertEquals(List.of(List.of(callKey, callKey), List.of("PAID 2000")), List.of(keys, states()));
 		}
 
@@ -103,7 +113,7 @@ my $TOP_UP_TEST = <<~'JAVA';
 			Map.of("PENDING", "UNKNOWN 0", "PAID", "PAID 0").forEach((meanwhile, expected) -> {
 				reset();
 				topUp(bank(meanwhile, null), "a");
-				shop.db.execute("SELECT end_windows()");
+				db.execute("SELECT end_windows()");
 				endLease();
 				assertEquals(202, topUp(TopUps.bank(), "a"));
 				assertEquals(List.of(expected), states());
@@ -131,8 +141,7 @@ my $objects = $node->value($OBJECTS);
 
 local $ENV{JAVA_TOOL_OPTIONS} = '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC';
 my %server = (PGHOST => '127.0.0.1', PGPORT => $node->port, PGDATABASE => 'postgres', PGUSER => 'developer');
-my ($boot4) = slurp_file('test/lib.sh') =~ /^BOOT_4_VERSION=(\S+)/m;
-my $folder;
+my $folder = PostgreSQL::Test::Utils::tempdir('java');
 
 # Returns whether it passed, and its output.
 sub mvn_test
@@ -158,16 +167,15 @@ sub passes
 	return is($node->value($OBJECTS), $objects, 'its database and its role are gone');
 }
 
-# The README's request is a whole file, and the other listings are in its package.  Spring Boot 3 and 4 have Actuator's two
-# types in different artifacts, so those are stand-ins.
+# The README's request is a whole file, and the other listings are in its package.
 sub readme_sources
 {
 	my $shop = listing_of($readme, 'A request', 'java');
 	my @others = grep { $_ ne $shop } listings_of($readme, undef, 'java');
 	my @imports = (qw(idem java.io java.time java.util javax.sql org.junit.jupiter.api),
 		'static org.junit.jupiter.api.Assertions',
-		map { "org.springframework.$_" } qw(beans.factory.annotation context context.annotation http jdbc.core
-		  jdbc.datasource jdbc.support kafka.core stereotype web.bind.annotation));
+		map { "org.springframework.$_" } qw(beans.factory.annotation boot.test.context context context.annotation http
+		  jdbc.core jdbc.datasource jdbc.support kafka.annotation stereotype web.bind.annotation));
 	my $header = join '', "package shop;\n", map { "import $_.*;\n" } @imports;
 	my $server = '//127.0.0.1:' . $node->port . '/';
 
@@ -175,68 +183,12 @@ sub readme_sources
 	my $replaced = 0;
 	$replaced += s/timeout\(Duration\.ofSeconds\(10\)\)/timeout(Duration.ofMinutes(2))/ foreach @others;
 	$replaced == 1 or die "the README's call has another timeout";
+
+	# The tests' own properties name another role, and the application's worker must not outlast its test.
+	my $closing = '@org.springframework.test.annotation.DirtiesContext';
+	s/^\@SpringBootTest\(properties = \{/$closing\n$&"spring.datasource.username=shop_app", / foreach @others;
 	push @others, $TOP_UP_TEST;
-	return (Shop => $shop, map { /^(?:class|interface|record) (\w+)/m => $header . s{//localhost/}{$server}r } @others, <<~"HEALTH", <<~"INDICATOR", <<~"JAVA");
-		record Health(boolean isUp) {
-			static Health up() { return new Health(true); }
-			static Health down() { return new Health(false); }
-			Health build() { return this; }
-		}
-		HEALTH
-		interface HealthIndicator { Health health(); }
-		INDICATOR
-		class LivenessTest {
-			\@Test
-			void theProbePassesWhileItsConsumerRuns() throws java.io.IOException {
-				try (var silentBroker = new java.net.ServerSocket(0, 0, java.net.InetAddress.getByName("127.0.0.1"))) {
-					var kafka = new DefaultKafkaConsumerFactory<>(Map.<String, Object>of("bootstrap.servers", "127.0.0.1:" + silentBroker.getLocalPort()));
-					var test = new ShopTest();
-					InboxConsumer consumer = new Warehouse(test.idem, test.db).warehouseConsumer(kafka);
-					consumer.start();
-					Health running = new WarehouseHealthIndicator(consumer).health();
-					consumer.stop();
-					Health stopped = new WarehouseHealthIndicator(consumer).health();
-					assertEquals(List.of(Health.up(), Health.down()), List.of(running, stopped));
-				}
-			}
-		}
-		JAVA
-}
-
-# A listing that is no class becomes the body of one.
-sub listeners_source
-{
-	my @listings = listings_of('docs/spring-listeners.md', undef, 'java');
-	my $classes = join '', map { $listings[$_] =~ /^\@/ ? $listings[$_] : "class Listing$_ {\n$listings[$_]}\n" } keys @listings;
-
-	return <<~"JAVA";
-		import idem.*;
-		import java.util.Map;
-		import org.apache.kafka.clients.consumer.ConsumerRecord;
-		import org.springframework.http.ResponseEntity;
-		import org.springframework.kafka.annotation.KafkaListener;
-		import org.springframework.scheduling.annotation.*;
-		import org.springframework.stereotype.Component;
-		import org.springframework.web.bind.annotation.*;
-
-		class ListingsTest extends ProbeCase {
-			interface Parcels { void pack(byte[] order); void unpack(byte[] order); }
-
-			Idem idem;
-			Parcels parcels;
-
-			$classes
-
-			\@Override
-			protected Probed serviceWith(Idem database, Runnable effect) {
-				var warehouse = new Warehouse(database, new Parcels() {
-					public void pack(byte[] order) { effect.run(); }
-					public void unpack(byte[] order) { effect.run(); }
-				});
-				return new Probed(warehouse, () -> new Liveness(warehouse).live().getStatusCode().value());
-			}
-		}
-		JAVA
+	return (Shop => $shop, map { /^(?:class|interface|record) (\w+)/m => $header . s{//localhost/}{$server}r } @others);
 }
 
 sub name_standby
@@ -247,26 +199,24 @@ sub name_standby
 	return $node->restart;
 }
 
-foreach my $options ([], $ENV{IDEM_LONG} ? ["-Dboot.version=$boot4"] : ())
-{
-	$folder = PostgreSQL::Test::Utils::tempdir('java');
-	system_or_bail(qw(cp -R --parents clients/java clients/python/idem/idem-plain.sql test/conformance/schema.sql docs examples/recipes), $folder);
-	system_or_bail(qw(rm -rf), "$folder/clients/java/target");
-	append_to_file("$folder/clients/java/src/test/java/ListingsTest.java", listeners_source());
-	my %sources = readme_sources();
-	system_or_bail('mkdir', "$folder/clients/java/src/test/java/shop");
-	append_to_file("$folder/clients/java/src/test/java/shop/$_.java", $sources{$_}) foreach keys %sources;
+system_or_bail(qw(cp -R --parents clients/java clients/python/idem/idem-plain.sql test/conformance/schema.sql
+	  docs examples/recipes), $folder);
+system_or_bail(qw(rm -rf), "$folder/clients/java/target");
+my %sources = readme_sources();
+system_or_bail('mkdir', "$folder/clients/java/src/test/java/shop");
+append_to_file("$folder/clients/java/src/test/java/shop/$_.java", $sources{$_}) foreach keys %sources;
 
-	passes(qr/\d{2,}/, @$options);
-	like(slurp_file("$folder/clients/java/target/surefire-reports/shop.ShopTest.txt"), qr/Tests run: 2, Failures: 0/, "the README's tests have run");
-	like(slurp_file("$folder/clients/java/target/surefire-reports/shop.TopUpTest.txt"), qr/Tests run: 6, Failures: 0/,
-		'and those of its top-up');
-	ok(slurp_file("$folder/clients/java/target/classes/idem/idem-plain.sql") eq $node->plain_sql . "\n", 'the plain SQL install is a resource');
+passes(qr/\d{2,}/);
+like(slurp_file("$folder/clients/java/target/surefire-reports/shop.ShopTest.txt"),
+	qr/Tests run: 2, Failures: 0/, "the README's tests have run");
+like(slurp_file("$folder/clients/java/target/surefire-reports/shop.TopUpTest.txt"), qr/Tests run: 6, Failures: 0/,
+	'and those of its top-up');
+ok(slurp_file("$folder/clients/java/target/classes/idem/idem-plain.sql") eq $node->plain_sql . "\n",
+	'the plain SQL install is a resource');
 
-	name_standby('absent');
-	passes(2, @$options, '-Dtest=AbsentStandbyCheck');
-	name_standby('');
-}
+name_standby('absent');
+passes(2, '-Dtest=AbsentStandbyCheck');
+name_standby('');
 
 $node->stop;
 if ($ENV{IDEM_LONG})

@@ -1,4 +1,4 @@
-# The steps of docs/changing-kafka.md, while a database of each form keeps writing to the topic.  A Spring listener on
+# The steps of docs/changing-kafka.md, while a database of each form keeps writing to the topic.  A poll loop on
 # "latest" applies each event once and in its key's order.  The long form also recreates a topic that still exists,
 # and moves with MirrorMaker 2.
 #
@@ -43,7 +43,7 @@ my @java = qw(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC);
 my $folder = PostgreSQL::Test::Utils::tempdir();
 my $class_path = join ':', $folder, $ENV{IDEM_JAVA_PACKAGE},
   grep { !m{(?:/jooq|-data-|aspect|spring-web|hibernate|jakarta.persistence|spring-orm|-jpa)[^/]*$} }
-  split /:/, slurp_file(library('java') . '/boot3');
+  split /:/, slurp_file(library('java') . '/class-path');
 system_or_bail(qw(javac -J-XX:TieredStopAtLevel=1 -proc:none -d), $folder, '-cp', $class_path,
 	'test/support/clients/spring-consumer/TwoGroups.java');
 
@@ -61,14 +61,14 @@ $consumer->value("CREATE TABLE $_ (key text, round integer, applied serial)") fo
 
 my @loads = map { start_load($_) } @producers;
 my $has_control = 'true';
-my $listeners = start_listeners('earliest');
+my $loops = start_loops('earliest');
 
 add_partitions();
 move_without_mirror();
 recreate_topic() if $ENV{IDEM_LONG};
 replace_deleted_topic();
 move_with_mirror() if $ENV{IDEM_LONG};
-stop($_) for $listeners, @loads;
+stop($_) for $loops, @loads;
 done_testing();
 
 sub start
@@ -98,12 +98,12 @@ sub start_load
 	return start('load', qw(pgbench -n --time 86400 -f), "$folder/$name.sql", $node->connstr('postgres'));
 }
 
-sub start_listeners
+sub start_loops
 {
 	my ($reset) = @_;
 	my $bytes = 'org.apache.kafka.common.serialization.ByteArrayDeserializer';
 
-	return start('listeners', @java, '-cp', $class_path, 'shop.TwoGroups', "--control=$has_control",
+	return start('loops', @java, '-cp', $class_path, 'shop.TwoGroups', "--control=$has_control",
 		'--spring.datasource.url=jdbc:postgresql://127.0.0.1:' . $consumer->port . '/postgres',
 		'--spring.datasource.username=' . $consumer->value('SELECT current_user'),
 		'--spring.kafka.bootstrap-servers=' . $kafka->brokers,
@@ -237,17 +237,17 @@ sub pause_and_drain
 	operate($consumer, $discard =~ s/order-8812:placed/$unwanted/r);
 	operate($consumer, $requeue);
 	wait_result($consumer, $show_letters, '');
-	return stop($listeners);
+	return stop($loops);
 }
 
-# The listeners start as late as can be, when Kafka has the events of the pause.
+# The loops start as late as can be, when Kafka has the events of the pause.
 sub resume_ok
 {
 	my ($change) = @_;
 
 	operate($_, $resume) for @producers;
 	publish_round();
-	$listeners = start_listeners('latest');
+	$loops = start_loops('latest');
 	return is(wrong_keys('careful'), '', "$change: each effect is there once, and in its key's order");
 }
 
@@ -287,7 +287,7 @@ sub replace_deleted_topic
 	my $since = $consumer->value('SELECT now()');
 
 	is(wrong_keys('careful'), '', 'the events before the range of the resend are applied');
-	stop($listeners);
+	stop($loops);
 	publish_round();
 	$kafka->delete_topic($topic);
 	next_round();

@@ -3,9 +3,9 @@ package storm;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import idem.Idem;
+import idem.Idempotent;
 import idem.Inbox;
 import idem.InboxConsumer;
-import java.util.List;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
@@ -15,74 +15,71 @@ import org.springframework.context.annotation.Profile;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.core.ConsumerFactory;
-import org.springframework.scheduling.annotation.EnableScheduling;
-import org.springframework.scheduling.annotation.Scheduled;
 
 /**
- * A listener, or as spring-own an InboxConsumer, with the settings of the listings. Its arguments are its name, the
- * brokers and the batch size.
+ * An annotated listener, or as spring-own an InboxConsumer that is a bean. Its arguments are its name, the brokers and
+ * the batch size.
  */
 @EnableAutoConfiguration
-@EnableScheduling
 public class Member {
+    private static final boolean IS_ORDERED = System.getenv("IDEM_STORM_UNORDERED") == null;
+
     public static void main(String[] arguments) {
-        System.setProperty("client", arguments[0]);
-        String listener = "1".equals(arguments[2]) ? "single" : "batch";
-        String profile = "spring-own".equals(arguments[0]) ? "own" : listener;
         SpringApplication.run(Member.class, "--spring.kafka.bootstrap-servers=" + arguments[1],
-            "--batch=" + arguments[2], "--spring.profiles.active=" + profile);
+            "--batch=" + arguments[2], "--spring.profiles.active=" + arguments[0]);
     }
 
     @Bean
-    Inbox inbox(Idem idem, JdbcTemplate db) {
-        String client = System.getProperty("client");
-        Inbox inbox = idem.inbox(client, message ->
-            db.update("CALL apply_event(?, ?)", client, new String(message.value(), UTF_8)));
-        return System.getenv("IDEM_STORM_UNORDERED") == null ? inbox : inbox.ordered(false);
+    @Profile("spring-own")
+    InboxConsumer own(Idem idem, JdbcTemplate db, ConsumerFactory<?, ?> kafka, @Value("${batch}") int batchSize) {
+        Inbox inbox = idem.inbox("spring-own", message ->
+            db.update("CALL apply_event('spring-own', ?)", new String(message.value(), UTF_8)));
+        return InboxConsumer.of(inbox.ordered(IS_ORDERED), kafka, "events").concurrency(3).batchSize(batchSize);
     }
 
+    /** An annotation's options are constants, so each combination has a class. */
     @Bean
-    @Profile("own")
-    InboxConsumer own(Inbox inbox, ConsumerFactory<?, ?> kafka, @Value("${batch}") int batchSize) {
-        return InboxConsumer.of(inbox, kafka, "events").concurrency(3).batchSize(batchSize);
+    @Profile("spring")
+    Object listener(JdbcTemplate db, @Value("${batch}") int batchSize) {
+        if (batchSize == 1) {
+            return IS_ORDERED ? new Single(db) : new UnorderedSingle(db);
+        }
+        return IS_ORDERED ? new Batch(db) : new UnorderedBatch(db);
     }
 
-    @Bean
-    @Profile("single")
-    Single single(Inbox inbox) {
-        return new Single(inbox);
+    private static void apply(JdbcTemplate db, ConsumerRecord<String, String> record) {
+        db.update("CALL apply_event('spring', ?)", record.value());
     }
 
-    @Bean
-    @Profile("batch")
-    Batch batch(Inbox inbox) {
-        return new Batch(inbox);
-    }
-
-    @Bean
-    @Profile("!own")
-    Letters letters(Inbox inbox) {
-        return new Letters(inbox);
-    }
-
-    record Letters(Inbox inbox) {
-        @Scheduled(fixedDelay = 1000)
-        void retry() {
-            inbox.handleRequeued();
+    record Single(JdbcTemplate db) {
+        @Idempotent("spring")
+        @KafkaListener(topics = "events")
+        void listen(ConsumerRecord<String, String> record) {
+            apply(db, record);
         }
     }
 
-    record Single(Inbox inbox) {
-        @KafkaListener(id = "${client}", topics = "events")
-        void listen(ConsumerRecord<byte[], byte[]> record) {
-            inbox.consume(record);
+    record Batch(JdbcTemplate db) {
+        @Idempotent(value = "spring", batchSize = 10)
+        @KafkaListener(topics = "events")
+        void listen(ConsumerRecord<String, String> record) {
+            apply(db, record);
         }
     }
 
-    record Batch(Inbox inbox) {
-        @KafkaListener(id = "${client}", topics = "events", batch = "true", properties = "max.poll.records=${batch}")
-        void listen(List<ConsumerRecord<byte[], byte[]>> records) {
-            inbox.consume(records);
+    record UnorderedSingle(JdbcTemplate db) {
+        @Idempotent(value = "spring", ordered = false)
+        @KafkaListener(topics = "events")
+        void listen(ConsumerRecord<String, String> record) {
+            apply(db, record);
+        }
+    }
+
+    record UnorderedBatch(JdbcTemplate db) {
+        @Idempotent(value = "spring", ordered = false, batchSize = 10)
+        @KafkaListener(topics = "events")
+        void listen(ConsumerRecord<String, String> record) {
+            apply(db, record);
         }
     }
 }

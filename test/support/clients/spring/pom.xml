@@ -5,7 +5,7 @@
   <artifactId>first</artifactId>
   <version>1</version>
   <properties>
-    <boot.version>3.5.16</boot.version>
+    <boot.version>4.2.1</boot.version>
     <maven.compiler.release>25</maven.compiler.release>
   </properties>
   <dependencyManagement>
@@ -18,19 +18,11 @@
   </dependencyManagement>
   <dependencies>
     <dependency><groupId>idem</groupId><artifactId>pg-idem</artifactId><version>0.17.0</version></dependency>
-    <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-web</artifactId></dependency>
+    <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-webmvc</artifactId></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-jdbc</artifactId></dependency>
-    <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-test</artifactId><scope>test</scope></dependency>
+    <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-jdbc-test</artifactId><scope>test</scope></dependency>
+    <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-webmvc-test</artifactId><scope>test</scope></dependency>
   </dependencies>
-  <profiles>
-    <profile>
-      <id>boot4</id>
-      <dependencies>
-        <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-jdbc-test</artifactId><scope>test</scope></dependency>
-        <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-webmvc-test</artifactId><scope>test</scope></dependency>
-      </dependencies>
-    </profile>
-  </profiles>
   <build>
     <plugins>
       <plugin><artifactId>maven-compiler-plugin</artifactId><version>3.16.0</version></plugin>

@@ -22,7 +22,7 @@ sub worker_commands
 	my $classes = PostgreSQL::Test::Utils::tempdir('workers');
 	my $python = (library('python') // croak 'no Python libraries') . '/bin/python';
 	my $class_path = join ':', $classes, $ENV{IDEM_JAVA_PACKAGE},
-	  slurp_file((library('java') // croak 'no Java libraries') . '/boot3');
+	  slurp_file((library('java') // croak 'no Java libraries') . '/class-path');
 	my @start =
 	  qw(setpriv --pdeathsig KILL env PGHOST=127.0.0.1 PGUSER=service PGDATABASE=postgres PYTHONPATH=clients/python);
 

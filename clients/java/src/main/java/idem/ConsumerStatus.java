@@ -20,7 +20,7 @@ public record ConsumerStatus(State state, Instant since) {
     public enum State {
         /** The consumer has not started yet, or has ended. */
         STOPPED,
-        /** Your code has not returned for over a minute: a handler, a transaction hook or a listener. */
+        /** Your code has not returned for over a minute: a handler or a transaction hook. */
         STALLED,
         /** The database is unavailable, or has not answered for over a minute. */
         WAITING_FOR_DATABASE,
@@ -30,9 +30,8 @@ public record ConsumerStatus(State state, Instant since) {
          */
         WAITING_IN_COPY,
         /**
-         * The consumer is not in its group, because it is starting, can't reach the brokers or can't log in. An
-         * {@link InboxConsumer} also reports this while one of its topics does not exist. Kafka's client can take a
-         * minute to notice an outage.
+         * The consumer is not in its group, because it is starting, can't reach the brokers or can't log in. It also
+         * reports this while one of its topics does not exist. Kafka's client can take a minute to notice an outage.
          */
         WAITING_FOR_KAFKA,
         /**

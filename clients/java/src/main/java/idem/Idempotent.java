@@ -1,5 +1,6 @@
 package idem;
 
+import idem.internal.inbox.InboxCore;
 import java.lang.annotation.Documented;
 import java.lang.annotation.ElementType;
 import java.lang.annotation.Retention;
@@ -7,9 +8,54 @@ import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
 
 /**
- * <strong>Runs a Spring MVC controller's method in one transaction, and replays its response</strong> to each retry
- * with the same {@code Idempotency-Key}. The handler's services then no longer commit by themselves, so go through the
- * checklist in {@code docs/existing-spring-service.md} first.
+ * Runs a {@code @KafkaListener} once for each event, or a Spring MVC controller's method once for each
+ * {@code Idempotency-Key}. <strong>The method runs in one transaction,</strong> together with the event's id or the
+ * key. Its services then no longer commit by themselves, so go through the checklist in
+ * {@code docs/existing-spring-service.md} first.
+ *
+ * <h2>On a listener</h2>
+ *
+ * <pre>{@code
+ * @Idempotent(value = "warehouse", types = "order-placed")
+ * @KafkaListener(topics = "shop.orders")
+ * void handle(Order order) {
+ *     db.update("INSERT INTO parcel (order_id) VALUES (?)", order.id());
+ * }
+ * }</pre>
+ *
+ * <p>The method is the handler of an {@link Inbox}, and an {@link InboxConsumer} takes the place of its container.
+ * Those two describe retries, dead letters and outages. The container's error handler and ack mode don't apply, an
+ * {@code Acknowledgment} does nothing, and the listener can be stopped and started, but not paused. It has no timer
+ * {@code spring.kafka.listener}, and publishes none of a container's events. It uses the primary {@link Idem}, and
+ * {@link Testing#inboxOf Testing.inboxOf} reaches it in a test.
+ *
+ * <p>The listener keeps its deserializers, its message converter, its filter and its {@code @Header} parameters, which
+ * also serve a requeued dead letter. If it has no converter, text or bytes are read as JSON into the payload's class,
+ * with the package's own mapper. A record that can't be read becomes a dead letter. A record's timestamp is that of its
+ * header {@code ce_time}, which is added if the producer has sent none.
+ *
+ * <p>The group is the listener's {@code groupId}, or else its {@code id}, or else
+ * {@code spring.kafka.consumer.group-id}, or else the inbox's name. Its {@code concurrency} is
+ * {@link InboxConsumer#concurrency(int) that of the consumer}.
+ *
+ * <p>All methods with one inbox's name share one consumer, which chooses the method by the event's
+ * {@link #types() type}. So they need the same topics, group and options, and no two may take one type.
+ *
+ * <p>The application does not start, and says what to change, if the listener has something that would be ignored or
+ * would work outside the transaction:
+ * <ul>
+ * <li>a result, {@code @Async}, {@code @Retryable}, or a {@code @Transactional} that does not join;
+ * <li>a batch, {@code @KafkaHandler}, a topic pattern, assigned partitions, or a {@code Consumer} parameter;
+ * <li>retry topics, an {@code errorHandler}, Kafka transactions, or an {@code auto.offset.reset} other than
+ *     {@code earliest};
+ * <li>a {@code RecordInterceptor}, a rebalance listener, a {@code ConsumerSeekAware} or a
+ *     {@code ConsumerPostProcessor};
+ * <li>a placeholder in this annotation, a routing data source, or another listener on its topic in its group.
+ * </ul>
+ *
+ * <h2>On a controller</h2>
+ *
+ * <p>The method's response is stored, and replayed to each retry with the same key.
  *
  * <pre>{@code
  * @Idempotent("order")
@@ -23,7 +69,7 @@ import java.lang.annotation.Target;
  * <p><strong>Don't use it on a handler that calls a provider, hands work to another thread before the commit, or must
  * keep a write when it throws.</strong> For a payment, use a {@link Call} instead.
  *
- * <h2>What commits</h2>
+ * <h3>What commits</h3>
  * <ul>
  * <li>A response below 500, also a redirect or a refusal, commits with the handler's rows and is replayed.
  * <li>An exception rolls everything back and leaves the key unused, even if an {@code @ExceptionHandler} turns it into
@@ -38,7 +84,7 @@ import java.lang.annotation.Target;
  * <p>A key belongs to the name of the request's {@code getUserPrincipal()}. A retry must have the same method, path,
  * query and body. JSON is compared by content, a form by its fields and files, and any other body byte for byte.
  *
- * <h2>JPA</h2>
+ * <h3>JPA</h3>
  *
  * <p>Entities behave as they do without the annotation. JPA is flushed where a service or repository would have
  * committed, and a change that none of them has written is dropped. So to change an entity without {@code save}, the
@@ -64,7 +110,7 @@ import java.lang.annotation.Target;
  *     effect only after the response is written.
  * </ul>
  *
- * <h2>What is refused</h2>
+ * <h3>What is refused</h3>
  *
  * <p>The application does not start if the annotation is on a method that returns a future or a reactive type, or where
  * it has no effect: on a service's method, on a delegate of OpenAPI Generator, in a {@code @RepositoryRestController}
@@ -78,7 +124,7 @@ import java.lang.annotation.Target;
  * <li>The result is asynchronous, a stream or a view, which includes {@code "redirect:"}.
  * </ul>
  *
- * <h2>Limits</h2>
+ * <h3>Limits</h3>
  * <ul>
  * <li>Filters and interceptors run before a replay, but {@code @PreAuthorize} and the handler's own checks of
  *     permissions don't. Move only checks of the user into a filter, and none that the request itself makes false.
@@ -111,17 +157,74 @@ import java.lang.annotation.Target;
 @Target(ElementType.METHOD)
 public @interface Idempotent {
     /**
-     * Names this kind of request. Don't change the name while its keys are remembered.
+     * Names the listener's inbox, or the controller's kind of request. Event ids and keys are stored under this name,
+     * so don't change it while they are remembered.
      *
-     * @return the operation, such as {@code "order"}
+     * @return the consumer's name, such as {@code "warehouse"}, or the operation, such as {@code "order"}
      */
     String value();
 
     /**
-     * Says whether a request must have an {@code Idempotency-Key}. If not, a request without one runs as it would
-     * without the annotation, so that old clients keep working.
+     * For a controller, says whether a request must have an {@code Idempotency-Key}. If not, a request without one runs
+     * as it would without the annotation, so that old clients keep working.
      *
      * @return true, the default, to answer a request without a key with a 400
      */
     boolean required() default true;
+
+    /**
+     * For a listener, names the event types that the method gets. An event of any other type becomes a dead letter,
+     * unless another method of the inbox takes it, or it is {@link #ignoredTypes() ignored}.
+     *
+     * <p>A method that names none gets all events, and so must be able to see their types. It needs a
+     * {@code ConsumerRecord}, Spring's {@code Message}, all headers or {@code @Header("ce_type")} as a parameter.
+     *
+     * @return the values of the header {@code ce_type}
+     */
+    String[] types() default {};
+
+    /**
+     * For a listener, names the event types to skip, like {@link Inbox#ignoredTypes Inbox.ignoredTypes}.
+     *
+     * @return the values of the header {@code ce_type}, by default none
+     */
+    String[] ignoredTypes() default {};
+
+    /**
+     * For a listener, keeps later events of a key from overtaking one that has failed, like
+     * {@link Inbox#ordered Inbox.ordered}.
+     *
+     * @return whether to keep the order of each key, by default true
+     */
+    boolean ordered() default true;
+
+    /**
+     * For a listener, sets how often a failing message is tried, like {@link Inbox#maxAttempts Inbox.maxAttempts}.
+     *
+     * @return 1 or more, by default 5
+     */
+    int maxAttempts() default InboxCore.ATTEMPTS;
+
+    /**
+     * For a listener, keeps secrets out of dead letters, like {@link Inbox#mask Inbox.mask}.
+     *
+     * @return the names of headers and of JSON members, by default none
+     */
+    String[] mask() default {};
+
+    /**
+     * For a listener whose producer does not send the header {@code ce_id}, names the function that finds an event's
+     * id, like {@link Inbox#eventId Inbox.eventId}.
+     *
+     * @return the name of a bean of the type {@link Inbox.EventId}, by default none
+     */
+    String eventId() default "";
+
+    /**
+     * For a listener, sets how many events may share one transaction, like
+     * {@link InboxConsumer#batchSize(int) InboxConsumer.batchSize}. The method still gets them one by one.
+     *
+     * @return from 1 to 10,000, by default 1
+     */
+    int batchSize() default 1;
 }

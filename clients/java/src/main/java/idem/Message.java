@@ -7,7 +7,6 @@ import java.net.URLEncoder;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
-import org.apache.commons.logging.LogFactory;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 
 /**
@@ -73,16 +72,10 @@ public final class Message {
      * @param record a record whose value was read with {@code ByteArrayDeserializer}. Its key may also be a
      *     {@code String}, a {@code UUID} or an integer
      * @return the message to pass to {@link Inbox#handle Inbox.handle}
-     * @throws Unhandled if the key or the value has another type, or an {@code ErrorHandlingDeserializer} has failed on
-     *     the record
+     * @throws Unhandled if the key or the value has another type
      */
     public static Message from(ConsumerRecord<?, ?> record) {
-        try {
-            return Messages.convert(record);
-        } catch (Unhandled error) {
-            LogFactory.getLog("idem").error(error.getMessage());    // spring-kafka retries it without a word
-            throw error;
-        }
+        return Messages.convert(record);
     }
 
     /**

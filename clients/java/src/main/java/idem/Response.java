@@ -60,13 +60,14 @@ public final class Response {
      * use {@link #Response(int, byte[], List) the constructor}.
      *
      * <p>The package's own Jackson mapper follows annotations, but not {@code spring.jackson.*}. If you need those
-     * settings, pass the text that your mapper has written.
+     * settings, pass the text that your mapper has written. {@link IdemAutoConfiguration} describes its format.
      *
      * @param status the HTTP status. A handler must not return a 5xx, and should throw an exception instead
      * @param document the body. A {@code String} or a {@code byte[]} must be JSON already, and Jackson writes any other
      *     object, such as a record or a {@code Map}
      * @return a new response
      * @throws IllegalArgumentException if the object has a NaN or an infinite number
+     * @throws Misuse if its JSON would reveal a field with {@code @JsonIgnore}, or would lack all its values
      */
     public static Response json(int status, Object document) {
         byte[] body = document instanceof byte[] bytes ? bytes : Json.document(document).getBytes(UTF_8);

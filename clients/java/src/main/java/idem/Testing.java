@@ -5,10 +5,12 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import idem.internal.common.Json;
 import idem.internal.common.Messages;
 import idem.internal.common.Values;
+import idem.internal.inbox.AnnotatedConsumers;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.UUID;
 
 /**
@@ -17,6 +19,7 @@ import java.util.UUID;
  * that. It commits, so call it outside {@code @Transactional}.
  *
  * <pre>{@code
+ * Inbox inbox = Testing.inboxOf(idem, "warehouse");       // for a listener with @Idempotent("warehouse")
  * UUID eventId = db.queryForObject("SELECT event_id FROM idem.test_events()", UUID.class);
  * Inbox.Outcome first = Testing.deliver(inbox, eventId);      // APPLIED
  * Inbox.Outcome second = Testing.deliver(inbox, eventId);     // DUPLICATE
@@ -37,6 +40,26 @@ public final class Testing {
             coalesce(?::bytea, convert_to(?::jsonb::text, 'UTF8')) AS value, '[]' AS headers""";
 
     private Testing() { }
+
+    /**
+     * Returns the inbox of the listeners that have {@link Idempotent} with this name. An event that you deliver to it
+     * passes through their deserializers and converters, so it needs a test in the whole application. Set
+     * {@code spring.kafka.listener.auto-startup=false} there, and the test needs no Kafka.
+     *
+     * @param idem the application's bean
+     * @param name the annotation's value
+     * @return the inbox to pass to {@code deliver}
+     * @throws IllegalArgumentException if Spring has registered no such listener
+     */
+    public static Inbox inboxOf(Idem idem, String name) {
+        Map<String, InboxConsumer> consumers = AnnotatedConsumers.of(idem.shared()).byName();
+        if (!consumers.containsKey(name)) {
+            throw new IllegalArgumentException("no @KafkaListener has @Idempotent(\"" + name + "\"), only "
+                + consumers.keySet() + "; Spring registers listeners only with spring-boot-starter-kafka, and not in "
+                + "a test slice");
+        }
+        return consumers.get(name).inbox();
+    }
 
     /**
      * Delivers an event that was emitted in the inbox's database, which must be marked with

@@ -6,7 +6,7 @@ package idem;
  *
  * <p>The cause is a configuration error, such as a missing table or privilege, or else an interrupt or the end of the
  * application. You get it from {@link Inbox#handle Inbox.handle} and the other methods for a poll loop of your own.
- * {@link InboxConsumer} and {@code Inbox.consume} instead log such an error, and retry until it is repaired.
+ * {@link InboxConsumer} instead logs such an error, and retries until it is repaired.
  */
 public final class Unhandled extends RuntimeException {
     private static final long serialVersionUID = 1;

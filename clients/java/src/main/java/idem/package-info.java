@@ -8,7 +8,8 @@
  * <li>{@link idem.Idem#emit(Event) Idem.emit} writes an event in your transaction, which is published to Kafka after
  *     the commit.
  * <li>{@link idem.Call} guards a call that can't be rolled back, such as a payment or an SMS.
- * <li>{@link idem.Inbox} applies each Kafka event once, and {@link idem.InboxConsumer} reads topics into it.
+ * <li>{@link idem.Idempotent} on a {@code @KafkaListener} applies each Kafka event once. It stands for an
+ *     {@link idem.Inbox}, and an {@link idem.InboxConsumer} that reads topics into it.
  * </ul>
  *
  * <p>The database must have idem installed, as the extension or from the resource {@code idem/idem-plain.sql} of this
@@ -29,7 +30,8 @@
  * <li>A method that a callback calls may be {@code @Transactional}, and then joins the transaction. With
  *     {@code REQUIRES_NEW}, or on another thread, it writes outside the transaction, and a retry would repeat those
  *     writes. One that joins with a stronger {@code isolation} than the pool's is refused.
- * <li>Don't commit in a callback.
+ * <li>Don't commit in a callback, and don't take a second connection from the {@code DataSource} there. Give a library
+ *     such as Jdbi a {@code TransactionAwareDataSourceProxy}.
  * <li>Don't catch a database error and carry on, because PostgreSQL has already aborted the transaction. Use
  *     {@code ON CONFLICT} or, without JPA, {@code Propagation.NESTED}.
  * <li>JPA is flushed before the commit. Flush it yourself before you read its rows with SQL.

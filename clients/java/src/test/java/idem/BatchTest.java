@@ -14,6 +14,7 @@ import java.util.Random;
 import java.util.Set;
 import java.util.UUID;
 import org.junit.jupiter.api.Test;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -60,8 +61,9 @@ class BatchTest extends DatabaseCase {
     /** Spring keeps the two in a hash map, so each takes a turn as the inbox's. */
     @Test
     void itStaysOneTransactionWhenEffectsReadASecondPersistenceUnit() {
+        var other = new DriverManagerDataSource(TestDatabase.url(), TestDatabase.NAME, TestDatabase.PASSWORD);
         try (var first = new PersistenceUnit(jdbc.getDataSource(), null);
-                var second = new PersistenceUnit(jdbc.getDataSource(), null)) {
+                var second = new PersistenceUnit(other, null)) {
             for (PersistenceUnit own : List.of(first, second)) {
                 empty();
                 own.idem.inbox("wallet", message -> {

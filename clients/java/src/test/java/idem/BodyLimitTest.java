@@ -20,7 +20,7 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
-import org.springframework.beans.factory.BeanCreationException;
+import org.springframework.boot.context.properties.bind.BindException;
 import org.springframework.context.ConfigurableApplicationContext;
 
 /** How large the body of a request to an {@link Idempotent} method may be. */
@@ -102,7 +102,7 @@ class BodyLimitTest extends StoreCase {
     @Test
     void aMalformedPropertyFailsTheStart() {
         String log = DatabaseCase.logOf(
-            () -> assertThrows(BeanCreationException.class, () -> startWith("--idem.max-body-size=large").close()));
+            () -> assertThrows(BindException.class, () -> startWith("--idem.max-body-size=large").close()));
         assertTrue(log.contains("idem.max-body-size"), log);
     }
 

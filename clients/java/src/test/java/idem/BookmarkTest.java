@@ -61,7 +61,7 @@ class BookmarkTest extends CallCase {
         String right = "EXECUTE ON FUNCTION idem_claim_calls";
         change("REVOKE " + right + " FROM " + TestDatabase.NAME, "GRANT " + right + " TO " + TestDatabase.NAME);
         schedule("a");
-        ContainerCase.awaitLog(smsThatSucceeds().build().work(1)::start, "idem_claim_calls; waiting for a repair");
+        ApplicationCase.awaitLog(smsThatSucceeds().build().work(1)::start, "idem_claim_calls; waiting for a repair");
         assertEquals(List.of(), sent);
         asOwner(undo);
         awaitRecords(1, COMPLETED);
@@ -79,7 +79,7 @@ class BookmarkTest extends CallCase {
                 own.shared().jdbc().execute("DO $$ BEGIN RAISE serialization_failure; END $$");
             }
         };
-        ContainerCase.await(hasFailed::get);
+        ApplicationCase.await(hasFailed::get);
         schedule("a");
         awaitRecords(1, COMPLETED);
     }

@@ -146,6 +146,11 @@ class BothWaysTest extends BankCase {
             ownWrite("remove", "200 1 | 100 open, no terms"),
             ownWrite("lock", "200 1 | 50 open"),
             ownWrite("refresh", "200 1 | 50 open"),
+            new Row("ownWrite?by=lockWithTimeout", "200 1 | 100 open")
+                .but(Difference.NEEDS_NO_TRANSACTIONAL, "200 1 | 50 open"),
+            new Row("ownWrite?by=lockOfHibernate", "200 1 | 100 open")
+                .but(Difference.NEEDS_NO_TRANSACTIONAL, "200 1 | 50 open"),
+            ownWrite("refreshWithTimeout", "200 1 | 50 open"),
             ownWrite("repository", "200 1 | 50 open"),
             new Row("ownWrite?by=session", "200 1 | 100 open")
                 .but(Difference.NEEDS_NO_TRANSACTIONAL, "200 2 | 100 open, 0 open"),

@@ -1,6 +1,6 @@
 package idem;
 
-import static idem.ContainerCase.await;
+import static idem.ApplicationCase.await;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
@@ -66,8 +66,8 @@ class BrokenSettleTest extends CallCase {
         observer = event -> deferrals.addAndGet(event.contains("idem_hold_call") ? 1 : 0);
         List<Integer> held = new CopyOnWriteArrayList<>();
         call.dedupWindow(window).backoff(HOUR).settle((attempt, result) -> {
-            held.add(records("unknown_reason = 'respond or settle failed: SQLException'"
-                + " AND lease_expires_at - unknown_at BETWEEN '1 minute' AND '2 minutes'"));
+            held.add(fromOutside(() -> records("unknown_reason = 'respond or settle failed: SQLException'"
+                + " AND lease_expires_at - unknown_at BETWEEN '1 minute' AND '2 minutes'")));
             if (held.size() < 3) {
                 throw new SQLException("refused", state);
             }
@@ -171,9 +171,9 @@ class BrokenSettleTest extends CallCase {
             asOwner("UPDATE idem.idempotency SET lease_expires_at = now() + interval '" + lease + "'");
             return true;
         }).settle((attempt, result) -> {
-            seen.add(jdbc.queryForObject(
+            seen.add(fromOutside(() -> jdbc.queryForObject(
                 "SELECT round(extract(epoch FROM lease_expires_at - unknown_at) / 60) FROM idem.idempotency",
-                Integer.class));
+                Integer.class)));
             if (seen.size() == 1) {
                 throw new SQLException("refused", "55P03");
             }

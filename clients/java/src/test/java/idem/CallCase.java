@@ -102,7 +102,7 @@ abstract class CallCase extends DatabaseCase {
     SmartLifecycle workerWith(WorkLoop.Waits waits, Call.Send<Object, Object> send, Call.Ask<Object, Object> ask) {
         var plan = new CallPlan<>("sms", Attempt.withContext(Object.class), null, HOUR, Duration.ZERO, HOUR,
             null, send, (attempt, result) -> CREATED, (attempt, result) -> { }, resourceId -> { }, false, false);
-        return new Worker(() -> new WorkLoop<>(own.shared(), plan, 1, ask, waits));
+        return new Worker("sms", () -> new WorkLoop<>(own.shared(), plan, 1, ask, waits));
     }
 
     static void makeDue(String key) {
@@ -114,7 +114,7 @@ abstract class CallCase extends DatabaseCase {
     }
 
     static void awaitRecords(int expected, String condition) {
-        ContainerCase.await(() -> records(condition) == expected);
+        ApplicationCase.await(() -> records(condition) == expected);
     }
 
     static String reason() {
@@ -132,12 +132,12 @@ abstract class CallCase extends DatabaseCase {
     void awaitLooks(int looks) {
         var seen = new AtomicInteger();
         observer = event -> seen.addAndGet(event.contains("idem_claim_calls") ? 1 : 0);
-        ContainerCase.await(() -> seen.get() >= looks);
+        ApplicationCase.await(() -> seen.get() >= looks);
     }
 
     /** Runs the timers early, such as the watchdog's checks. */
     void fireTimersUntil(BooleanSupplier condition) {
-        ContainerCase.await(() -> {
+        ApplicationCase.await(() -> {
             for (Runnable timer : List.copyOf(timers)) {
                 if (timers.remove(timer)) {
                     timer.run();

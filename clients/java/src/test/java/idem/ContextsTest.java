@@ -9,14 +9,12 @@ import java.util.List;
 import java.util.stream.Stream;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
-import org.springframework.boot.SpringBootVersion;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** What send gets of a context that has been through the database, which also reorders its members. */
 class ContextsTest extends CallCase {
-    static Stream<Object> ofThisBoot() {
-        boolean isBoot3 = SpringBootVersion.getVersion().startsWith("3.");
-        return Stream.concat(Contexts.ofBoth(), isBoot3 ? Contexts.ofJackson2() : Contexts.ofJackson3());
+    static Stream<Object> ofBoot4() {
+        return Stream.concat(Contexts.ofBoth(), Contexts.ofJackson3());
     }
 
     static Stream<Object> ofBoot3() {
@@ -24,7 +22,7 @@ class ContextsTest extends CallCase {
     }
 
     @ParameterizedTest
-    @MethodSource("ofThisBoot")
+    @MethodSource("ofBoot4")
     <C> void aRequestSendsAllValues(C context) {
         assertEquals(201, payWith(context).run("shop", "a", BODY, context).status());
         assertSentOnce(context);

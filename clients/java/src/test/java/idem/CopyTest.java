@@ -1,7 +1,6 @@
 package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import idem.ConsumerStatus.State;
@@ -12,7 +11,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -37,7 +35,6 @@ class CopyTest extends OwnConsumerCase {
     @BeforeEach
     void makeItACopy() throws SQLException {
         CallCase.asOwner("UPDATE idem.paused SET reason = 'restored copy'");
-        application.registerBean("copy", Idem.class, () -> copy);
     }
 
     @AfterEach
@@ -83,43 +80,6 @@ class CopyTest extends OwnConsumerCase {
                 connection.close();
             }
         }
-    }
-
-    @Test
-    void aListenerJoinsOnlyAfterTheResumeWhileOthersRun() {
-        member("paid").receive(List.of(event("paid", 0, "a")));
-        assertWaitsAndWarnsOnce(() -> startWith(new Paid(inbox), new Scripted(record -> { })));
-        await(() -> member("wallet").hasPolled);
-        assertFalse(member("paid").hasPolled);
-
-        resume();
-        await(() -> member("paid").committedOffset == 1);
-        assertEquals(1, count("idem.inbox"));
-        awaitState(inbox, State.WORKING);
-    }
-
-    @Test
-    void theApplicationCanBeClosedMeanwhile() {
-        startWith(new Paid(inbox));
-        awaitState(inbox, State.WAITING_IN_COPY);
-        application.close();
-        await(member("paid")::closed);
-        assertFalse(member("paid").hasPolled);
-    }
-
-    @Test
-    void aListenerWithAnUnknownInboxWaitsInConsumeAndThenAsksNoMore() {
-        member("wallet").receive(List.of(event("paid", 0, "a")));
-        assertWaitsAndWarnsOnce(() -> startWith(ListenerSettingsTest.hiding(new AtomicReference<>(inbox))));
-        assertEquals(0, member("wallet").committedOffset);
-        assertFalse(member("wallet").hasPolledPaused, "or else Kafka would never take its partitions away");
-
-        resume();
-        await(() -> member("wallet").committedOffset == 1);
-        connections.set(0);
-        member("wallet").receive(List.of(event("paid", 1, "b"), event("paid", 2, "c")));
-        await(() -> member("wallet").committedOffset == 3);
-        assertEquals(List.of(3, 2), List.of(count("idem.inbox"), connections.get()));
     }
 
     @Test

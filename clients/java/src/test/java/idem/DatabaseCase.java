@@ -8,6 +8,8 @@ import idem.conformance.Service;
 import java.io.ByteArrayOutputStream;
 import java.io.PrintStream;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.function.Executable;
@@ -51,6 +53,11 @@ abstract class DatabaseCase {
 
     static int count(String table) {
         return jdbc.queryForObject("SELECT count(*) FROM " + table, Integer.class);
+    }
+
+    /** For a callback that looks at what is committed. Its own thread would be refused a second connection. */
+    static <T> T fromOutside(Supplier<T> query) {
+        return CompletableFuture.supplyAsync(query).join();
     }
 
     static String logOf(Runnable action) {

@@ -19,6 +19,7 @@ import java.util.Set;
 import java.util.UUID;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import org.apache.commons.logging.LogFactory;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -105,8 +106,8 @@ class FaultsTest extends DatabaseCase {
             safeLogOf(() -> idem.inbox("c", message -> { }).eventType("paid").handle(MESSAGE)));
         assertHas("22P02",
             safeLogOf(() -> idem.inbox("c", message -> jdbc.execute("SELECT 'secret'::int")).handle(MESSAGE)));
-        assertHas("ByteArrayDeserializer", safeLogOf(() ->
-            assertThrows(Unhandled.class, () -> Message.from(new ConsumerRecord<>("t", 0, 0, "k", "secret")))));
+        assertHas("ByteArrayDeserializer", safeLogOf(() -> LogFactory.getLog("test").error("a poll loop has ended",
+            assertThrows(Unhandled.class, () -> Message.from(new ConsumerRecord<>("t", 0, 0, "k", "secret"))))));
     }
 
     @Test

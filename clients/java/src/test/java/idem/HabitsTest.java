@@ -152,15 +152,6 @@ class HabitsTest extends DatabaseCase {
     }
 
     @Test
-    void emitIsRefusedAfterTheCommitUnlessInANewTransaction() {
-        transactions(TransactionDefinition.PROPAGATION_REQUIRED).executeWithoutResult(status -> afterCommit(() -> {
-            assertRefused("plain @EventListener", () -> idem.emit("t", 1, "late", "{}"));
-            transactions(TransactionDefinition.PROPAGATION_REQUIRES_NEW).execute(s -> idem.emit("t", 1, "new", "{}"));
-        }));
-        assertEquals(List.of("new"), jdbc.queryForList("SELECT event_type FROM idem.outbox", String.class));
-    }
-
-    @Test
     void anEventIsAppliedThoughAHookFailsAfterTheCommit() {
         idem.inbox("wallet", message -> afterCommit(() -> Integer.parseInt("no number"))).handle(MESSAGE);
         assertEquals(List.of(1, 0), List.of(count("idem.inbox"), count("idem.dead_letter")));

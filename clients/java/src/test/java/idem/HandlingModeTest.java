@@ -69,7 +69,7 @@ class HandlingModeTest extends DatabaseCase {
     /** A thread that another test has left behind may borrow a connection for a moment. */
     private static void awaitIdlePool() {
         var pool = spring.getBean(HikariDataSource.class).getHikariPoolMXBean();
-        ContainerCase.await(() -> pool.getActiveConnections() == 0);
+        ApplicationCase.await(() -> pool.getActiveConnections() == 0);
     }
 
     /** Like many applications, it never releases the transaction's connection, and reads after the commit. */

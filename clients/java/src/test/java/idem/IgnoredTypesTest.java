@@ -110,16 +110,6 @@ class IgnoredTypesTest extends OwnConsumerCase {
     }
 
     @Test
-    void aListenerKeepsAnUnexpectedTypeAndLeavesItsLetterRequeued() {
-        startWith(new Paid(older));
-        member("paid").receive(List.of(event("paid", 0, "viewed"), event("paid", 1, "refunded")));
-        await(() -> member("paid").committedOffset == 2);
-        requeueAll();
-        awaitLog(older::handleRequeued, "passes over requeued dead letters of the type 'refunded'");
-        assertEquals(List.of(1, 1), List.of(count("idem.dead_letter"), letters("requeued")));
-    }
-
-    @Test
     void mistakesAreRefused() {
         assertRefused("takes every type", () -> own.inbox("wallet", credit).ignoredTypes("viewed"));
         assertRefused("'paid' has an effect", () -> older.ignoredTypes("viewed", "paid"));

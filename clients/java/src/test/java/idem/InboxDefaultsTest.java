@@ -15,7 +15,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** What an inbox without options does after a failure, a discard, an unknown type and an id of two sources. */
-class InboxDefaultsTest extends ContainerCase {
+class InboxDefaultsTest extends ApplicationCase {
     private final List<String> applied = new ArrayList<>();
     private final Inbox inbox = own.inbox("wallet", this::apply);
     private String failing = "";

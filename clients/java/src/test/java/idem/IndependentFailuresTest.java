@@ -1,6 +1,6 @@
 package idem;
 
-import static idem.ContainerCase.awaitLog;
+import static idem.ApplicationCase.awaitLog;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 

@@ -15,7 +15,7 @@ import org.junit.jupiter.api.io.TempDir;
 class JavadocExamplesTest {
     /** The examples, with the names that they may use without declaring them. */
     private static final String SOURCE = """
-        import com.fasterxml.jackson.databind.ObjectMapper;
+        import tools.jackson.databind.ObjectMapper;
         import idem.*;
         import java.io.IOException;
         import java.net.*;

@@ -29,7 +29,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 /** Runs the example in the doc comment of NotSent, with its real client, against a gateway on loopback. */
 class NotSentExampleTest extends CallCase {
     private static final String SOURCE = """
-        import com.fasterxml.jackson.databind.ObjectMapper;
+        import tools.jackson.databind.ObjectMapper;
         import idem.*;
         import java.io.IOException;
         import java.net.*;

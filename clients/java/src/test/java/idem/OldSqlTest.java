@@ -1,7 +1,6 @@
 package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
@@ -131,18 +130,6 @@ class OldSqlTest extends OwnConsumerCase {
         assertEquals(List.of(1, 0), List.of(letters("requeued"), count("effect")));
 
         pretend(NEWER);
-        awaitEffects("credit a");
-    }
-
-    @Test
-    void aListenerAppliesAndCommitsNothing() throws SQLException {
-        startWith(new Paid(inbox));
-        awaitLog(() -> member("paid").receive(List.of(event("paid", 0, "a"))), REFUSAL + "; waiting for a repair");
-        assertEquals(0, count("effect") + count("idem.inbox") + count("idem.dead_letter"));
-        assertFalse(member("paid").hasPolled);
-
-        pretend(NEWER);
-        await(() -> member("paid").committedOffset == 1);
         awaitEffects("credit a");
     }
 

@@ -10,7 +10,7 @@ import java.util.Map;
 import org.junit.jupiter.api.Test;
 
 /** Effects by type and eventId, beyond the conformance cases. */
-class OptionsTest extends ContainerCase {
+class OptionsTest extends ApplicationCase {
     private static final Inbox.Effect CREDIT = message -> write("credit", text(message.eventId()));
 
     @Test

@@ -7,18 +7,20 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.sql.SQLException;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.stream.Stream;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** A key waits behind its dead letter. The topic "paid" has a record listener, and "refunded" a batch listener. */
-class OrderedTest extends ContainerCase {
+/** A key waits behind its dead letter. Tests with a batch size use an InboxConsumer, and the others handle. */
+class OrderedTest extends OwnConsumerCase {
     private final Set<String> failing = ConcurrentHashMap.newKeySet();
     private final List<String> applied = new CopyOnWriteArrayList<>();
     private final AtomicInteger triesOfMasked = new AtomicInteger();
@@ -26,64 +28,49 @@ class OrderedTest extends ContainerCase {
         own.inbox("wallet", this::apply).maxAttempts(1).mask("card").eventId(this::idOf);
 
     @ParameterizedTest
-    @ValueSource(strings = {"paid", "refunded"})
-    void heldMessagesFollowTheirLetterAndOneThatFailsHoldsTheRest(String topic) {
+    @ValueSource(ints = {1, 10})
+    void heldMessagesFollowTheirLetterAndOneThatFailsHoldsTheRest(int batchSize) {
         failing.addAll(List.of("a1", "a3"));
-        startWith(new Paid(inbox), new Refunded(inbox));
-        member(topic).receive(List.of(keyed(topic, 0, "a1"), keyed(topic, 1, "a2")));
-        member(topic).receive(List.of(keyed(topic, 2, "a3"), keyed(topic, 3, "b1"), keyed(topic, 4, "a4")));
-        await(() -> member(topic).committedOffset == 5);
+        Client client = consume(inbox, 1, batchSize);
+        client.receive(List.of(keyed(0, "a1"), keyed(1, "a2")));
+        client.receive(List.of(keyed(2, "a3"), keyed(3, "b1"), keyed(4, "a4")));
+        await(() -> Map.of(0, 5L).equals(offsets));
         awaitEffects("credit b1");
 
         repair("a1");
-        handleRequeuedUntil(inbox,
-            () -> count("idem.dead_letter WHERE message_id = 'a3' AND state = 'dead' AND attempts > 0") == 1);
+        await(() -> count("idem.dead_letter WHERE message_id = 'a3' AND state = 'dead' AND attempts > 0") == 1);
         awaitEffects("credit a1", "credit a2", "credit b1");
         repair("a3");
-        handleRequeuedUntil(inbox, () -> letters("applied") == 4);
+        await(() -> letters("applied") == 4);
         assertEquals(List.of("b1", "a1", "a2", "a3", "a4"), applied);
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"paid", "refunded"})
-    void aMessageThatCannotBeHeldWaitsUntilTheScheduleHasAppliedItsLetter(String topic) {
-        startWith(new Paid(inbox), new Refunded(inbox));
-        assertWaitsForItsLetter(() -> member(topic).receive(failingAndMasked(topic)), this::applyLetterBySchedule);
-        await(() -> member(topic).committedOffset == 2);
+    @ValueSource(ints = {1, 10})
+    void aMessageThatCannotBeHeldWaitsUntilItsLetterIsApplied(int batchSize) {
+        assertWaitsForItsLetter(() -> consume(inbox, 1, batchSize).receive(failingAndMasked()));
+        await(() -> Map.of(0, 2L).equals(offsets));
     }
 
     @Test
     void handleTakesThatLetterItself() {
-        List<Message> messages = failingAndMasked("paid").stream().map(Message::from).toList();
-        assertWaitsForItsLetter(() -> CompletableFuture.runAsync(() -> inbox.handleBatch(messages)), () -> { });
-    }
-
-    /** Such a handler would apply the letter with the data of the waiting record. */
-    @Test
-    void consumeGivesThatLetterToNoHandlerThatIsMadeForTheWaitingRecord() {
-        Runnable listener = () -> failingAndMasked("paid").forEach(record ->
-            own.inbox("wallet", message -> credit(record.offset() == 0 ? "a1" : "a2"))
-                .maxAttempts(1).mask("card").eventId(this::idOf).consume(record));
-        assertWaitsForItsLetter(() -> CompletableFuture.runAsync(listener), this::applyLetterBySchedule);
+        List<Message> messages = failingAndMasked().stream().map(Message::from).toList();
+        assertWaitsForItsLetter(() -> CompletableFuture.runAsync(() -> inbox.handleBatch(messages)));
     }
 
     /** The key's letters count as being applied, for which an InboxConsumer would wait. */
-    @ParameterizedTest
-    @ValueSource(strings = {"paid", "refunded"})
-    void aListenerHoldsMessagesBehindARequeuedLetterThatNobodyTakes(String topic) throws SQLException {
+    @Test
+    void handleHoldsMessagesBehindARequeuedLetterThatNobodyTakes() throws SQLException {
         failing.add("a0");
-        startWith(new Paid(inbox), new Refunded(inbox));
-        member(topic).receive(List.of(keyed(topic, 0, "a0"), keyed(topic, 1, "a1")));
-        await(() -> member(topic).committedOffset == 2);
+        Stream.of(keyed(0, "a0"), keyed(1, "a1")).map(Message::from).forEach(inbox::handle);
         repair("a0");
         // Another instance applies that letter, which requeues the held one, and then stops.
         jdbc.queryForList(
             "SELECT inbox_apply('wallet', event_id) FROM inbox_take_after('wallet', NULL, NULL, NULL, NULL)");
         TestDatabase.execute(TestDatabase.NAME, "UPDATE idem.inbox_attempt SET retry_at = now() + interval '1 h'");
-        assertTrue(jdbc.queryForObject("SELECT inbox_is_draining('wallet', ?::text, '{a}')", Boolean.class, topic));
+        assertTrue(jdbc.queryForObject("SELECT inbox_is_draining('wallet', 'paid', '{a}')", Boolean.class));
 
-        member(topic).receive(List.of(keyed(topic, 2, "a2"), keyed(topic, 3, "b0"), keyed(topic, 4, "a3")));
-        await(() -> member(topic).committedOffset == 5);
+        inbox.handleBatch(Stream.of(keyed(2, "a2"), keyed(3, "b0"), keyed(4, "a3")).map(Message::from).toList());
         assertEquals(List.of("b0"), applied);
         assertEquals(List.of(1, 2), List.of(letters("requeued"), letters("dead")));
 
@@ -118,26 +105,17 @@ class OrderedTest extends ContainerCase {
         assertEquals(firstTake, jdbc.queryForObject(lastTake, String.class));
     }
 
-    private void assertWaitsForItsLetter(Runnable delivery, Runnable afterRequeue) {
+    private void assertWaitsForItsLetter(Runnable delivery) {
         failing.add("a1");
         String log = logOf(() -> {
             delivery.run();
             await(() -> triesOfMasked.get() > 1);
             repair("a1");
-            afterRequeue.run();
             awaitEffects("credit a1", "credit a2");
         });
         assertEquals(List.of("a1", "a2"), applied);
         assertEquals(1, count("idem.dead_letter"));
         assertTrue(log.contains("the mask keeps it from being held"), log);
-    }
-
-    /** Until then, the waiting message is tried in vain. */
-    private void applyLetterBySchedule() {
-        int tries = triesOfMasked.get();
-        await(() -> triesOfMasked.get() > tries + 1 || !applied.isEmpty());
-        assertEquals(List.of(), applied);
-        handleRequeuedUntil(inbox, () -> letters("applied") == 1);
     }
 
     private Object idOf(Message message) {
@@ -161,15 +139,15 @@ class OrderedTest extends ContainerCase {
         jdbc.queryForList("SELECT inbox_requeue('wallet', ?::text)", id);
     }
 
-    private static List<ConsumerRecord<Object, Object>> failingAndMasked(String topic) {
-        ConsumerRecord<Object, Object> masked = keyed(topic, 1, "a2");
+    private static List<ConsumerRecord<byte[], byte[]>> failingAndMasked() {
+        ConsumerRecord<byte[], byte[]> masked = keyed(1, "a2");
         masked.headers().add("card", BODY);
-        return List.of(keyed(topic, 0, "a1"), masked);
+        return List.of(keyed(0, "a1"), masked);
     }
 
     /** Its key is the first character of its id, which it has only as its ce_type. */
-    private static ConsumerRecord<Object, Object> keyed(String topic, long offset, String id) {
-        var record = new ConsumerRecord<Object, Object>(topic, 0, offset, id.substring(0, 1), BODY);
+    private static ConsumerRecord<byte[], byte[]> keyed(long offset, String id) {
+        var record = new ConsumerRecord<>("paid", 0, offset, id.substring(0, 1).getBytes(UTF_8), BODY);
         record.headers().add("ce_type", id.getBytes(UTF_8));
         return record;
     }

@@ -18,18 +18,18 @@ import java.util.concurrent.locks.LockSupport;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
+import org.apache.kafka.clients.consumer.CloseOptions;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.MockConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.consumer.OffsetCommitCallback;
-import org.apache.kafka.clients.consumer.OffsetResetStrategy;
 import org.apache.kafka.common.TopicPartition;
 import org.junit.jupiter.api.AfterEach;
 
 /** Tests of InboxConsumer, with Kafka's mock as its client. The tests of test/t have real brokers. */
-abstract class OwnConsumerCase extends ContainerCase {
+abstract class OwnConsumerCase extends ApplicationCase {
     static final TopicPartition FIRST = new TopicPartition("paid", 0);
     static final TopicPartition SECOND = new TopicPartition("paid", 1);
     static final String NO_BROKER = "127.0.0.1:1";
@@ -38,7 +38,6 @@ abstract class OwnConsumerCase extends ContainerCase {
     final List<ConsumerLoop> loops = new ArrayList<>();
     final Map<Integer, Long> offsets = new ConcurrentHashMap<>();
 
-    @SuppressWarnings({"deprecation", "removal"})   // Kafka 3 has only this constructor
     class Client extends MockConsumer<byte[], byte[]> {
         final AtomicInteger polls = new AtomicInteger();
         final Map<TopicPartition, OffsetAndMetadata> commits = new ConcurrentHashMap<>();
@@ -47,7 +46,11 @@ abstract class OwnConsumerCase extends ContainerCase {
         private ConsumerRebalanceListener member;
 
         Client() {
-            super(OffsetResetStrategy.NONE);
+            this("none");
+        }
+
+        Client(String offsetReset) {
+            super(offsetReset);
             updateBeginningOffsets(Map.of(FIRST, 0L, SECOND, 0L));
             schedulePollTask(() -> rebalance(List.of(FIRST, SECOND)));
         }
@@ -126,8 +129,8 @@ abstract class OwnConsumerCase extends ContainerCase {
         }
 
         @Override
-        public void close(Duration timeout) {
-            super.close(timeout);
+        public void close(CloseOptions options) {
+            super.close(options);
             failIfBroken();
         }
 

@@ -167,13 +167,6 @@ class OwnConsumerTest extends OwnConsumerCase {
     }
 
     @Test
-    void aListenerOfItsGroupAndTopicIsLogged() {
-        application.registerBean(InboxConsumer.class,
-            () -> InboxConsumer.of(inbox("wallet", "credit"), kafka(Map.of()), "paid"));
-        awaitLog(() -> startWith(new Scripted(record -> { })), "and an InboxConsumer read one topic in the group");
-    }
-
-    @Test
     void anErrorStopsItWithoutCommittingItsRecord() {
         Inbox inbox = own.inbox("wallet", message -> assertEquals("a", text(message.value())));
         consume(inbox, 1, 1).receive(FIRST, 0, "a", "b", "c");
@@ -215,22 +208,13 @@ class OwnConsumerTest extends OwnConsumerCase {
     }
 
     @Test
-    void aListenerThatHoldsItsInboxHasNoSayInItsStatus() {
-        Inbox inbox = inbox("wallet", "credit");
-        InboxConsumer.of(inbox, kafka(Map.of()), "paid");
-        startWith(new Scripted(record -> write("mail", inbox.toString())));
-        member("wallet").receive(List.of(event("paid", 0, "a")));
-        await(() -> member("wallet").committedOffset == 1);
-        assertEquals(State.STOPPED, inbox.status().state());
-    }
-
-    @Test
     void itStartsAndStopsWithTheContextAlsoWithoutABroker() {
         InboxConsumer consumer = InboxConsumer.of(inbox("wallet", "credit"), kafka(Map.of()), "paid");
         application.registerBean(InboxConsumer.class, () -> consumer);
         startWith();
         assertEquals(State.WAITING_FOR_KAFKA, consumer.status().state());
-        assertRefused("two inboxes", InboxConsumer.of(inbox("wallet", "debit"), kafka(Map.of()), "paid")::start);
+        assertRefused("each would miss events",
+            InboxConsumer.of(inbox("wallet", "debit"), kafka(Map.of()), "paid")::start);
         application.stop();
         assertFalse(consumer.isRunning());
         application.start();

@@ -29,7 +29,7 @@ import org.springframework.scheduling.annotation.Scheduled;
 @EnableScheduling
 @EnableAutoConfiguration
 public class OwnMember {
-    private static final Map<String, String> CLASSIC =
+    static final Map<String, String> CLASSIC =
         Map.of("session.timeout.ms", "6000", "heartbeat.interval.ms", "500", "max.poll.interval.ms", "10000");
     private static final Map<String, String> NEW_PROTOCOL =
         Map.of("group.protocol", "consumer", "max.poll.interval.ms", "10000");

@@ -1,6 +1,6 @@
 package idem;
 
-import static idem.ContainerCase.await;
+import static idem.ApplicationCase.await;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRED;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRES_NEW;

@@ -1,7 +1,5 @@
 package idem;
 
-import static com.tngtech.archunit.base.DescribedPredicate.not;
-import static com.tngtech.archunit.core.domain.JavaClass.Predicates.belongToAnyOf;
 import static com.tngtech.archunit.core.domain.JavaClass.Predicates.resideInAPackage;
 import static com.tngtech.archunit.lang.syntax.ArchRuleDefinition.noClasses;
 import static com.tngtech.archunit.library.Architectures.layeredArchitecture;
@@ -11,8 +9,6 @@ import com.tngtech.archunit.core.domain.JavaClasses;
 import com.tngtech.archunit.core.importer.ClassFileImporter;
 import com.tngtech.archunit.core.importer.ImportOption;
 import org.junit.jupiter.api.Test;
-import org.springframework.kafka.listener.AfterRollbackProcessor;
-import org.springframework.kafka.listener.CommonErrorHandler;
 
 /** The layers of clients/README.md. */
 class PartsTest {
@@ -38,7 +34,7 @@ class PartsTest {
             .layer("common").definedBy("idem.internal.common")
             .whereLayer("web").mayNotBeAccessedByAnyLayer()
             .whereLayer("listener").mayNotBeAccessedByAnyLayer()
-            .whereLayer("consumer").mayNotBeAccessedByAnyLayer()
+            .whereLayer("consumer").mayOnlyBeAccessedByLayers("listener")
             .whereLayer("inbox").mayOnlyBeAccessedByLayers("listener", "consumer")
             .whereLayer("requests").mayOnlyBeAccessedByLayers("web")
             .whereLayer("transactions").mayOnlyBeAccessedByLayers("web", "listener", "consumer", "inbox", "requests")
@@ -48,13 +44,6 @@ class PartsTest {
     @Test
     void onlyTheListenersPartKnowsContainers() {
         noClasses().that().resideOutsideOfPackage("idem.internal.listener")
-            .should().dependOnClassesThat().resideInAPackage(CONTAINERS).check(PARTS);
-    }
-
-    @Test
-    void theApiAndItsAutoConfigurationKnowOnlyTheTypesOfTwoBeans() {
-        var beanTypes = belongToAnyOf(CommonErrorHandler.class, AfterRollbackProcessor.class);
-        noClasses().that().resideInAPackage("idem")
-            .should().dependOnClassesThat(resideInAPackage(CONTAINERS).and(not(beanTypes))).check(ALL);
+            .should().dependOnClassesThat().resideInAPackage(CONTAINERS).check(ALL);
     }
 }

@@ -2,8 +2,6 @@ package idem;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import idem.internal.transactions.EntityManagers;
@@ -14,50 +12,19 @@ import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
-import java.util.List;
-import java.util.Map;
-import java.util.Set;
-import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
 import javax.sql.DataSource;
-import org.apache.kafka.clients.consumer.Consumer;
-import org.apache.kafka.clients.consumer.ConsumerRecord;
-import org.apache.kafka.clients.consumer.ConsumerRecords;
-import org.apache.kafka.common.TopicPartition;
-import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.postgresql.PGConnection;
 import org.springframework.core.OverridingClassLoader;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
-import org.springframework.kafka.core.ConsumerFactory;
-import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
-import org.springframework.kafka.listener.CommonErrorHandler;
-import org.springframework.kafka.listener.ContainerProperties;
-import org.springframework.kafka.listener.KafkaMessageListenerContainer;
-import org.springframework.kafka.listener.MessageListener;
-import org.springframework.kafka.support.KafkaUtils;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.util.StringUtils;
 
 /** The undocumented parts of libraries that guards rest on: that they are there, and what happens without them. */
 class PrivatePartsTest extends DatabaseCase {
     private static final Duration DEADLINE = Duration.ofMinutes(1);
-    private static final ConsumerRecord<Object, Object> RECORD = new ConsumerRecord<>("t", 0, 0, null, BODY);
-
-    static {
-        RECORD.headers().add("ce_id", MESSAGE.eventId());
-    }
-
-    /** Not the application's, since consume starts a thread that takes letters until this is closed. */
-    private final Idem consuming = new Idem(jdbc.getDataSource(), new JdbcTransactionManager(jdbc.getDataSource()));
-
-    @AfterEach
-    void stopConsuming() {
-        consuming.close();
-    }
 
     @Test
     void theWatchdogSeesWhetherAThreadWaitsInTheDriver() throws InterruptedException {
@@ -120,52 +87,6 @@ class PrivatePartsTest extends DatabaseCase {
         });
     }
 
-    @Test
-    void aContainerThatIsAbandonedCallsNoErrorHandlerAndCommitsNothing() throws InterruptedException {
-        List<String> calls = new CopyOnWriteArrayList<>();
-        var closed = new CountDownLatch(1);
-        Inbox inbox = interruptedInbox();
-        var properties = new ContainerProperties("t");
-        properties.setGroupId("wallet");
-        properties.setMessageListener((MessageListener<Object, Object>) inbox::consume);
-        var container = new KafkaMessageListenerContainer<>(consumers(calls, closed), properties);
-        container.setCommonErrorHandler(proxy(CommonErrorHandler.class, (self, method, arguments) -> {
-            calls.add(method.getName());
-            return InvocationHandler.invokeDefault(self, method, arguments);
-        }));
-        container.setApplicationEventPublisher(spring);
-        container.start();
-        try {
-            assertTrue(closed.await(DEADLINE.toSeconds(), TimeUnit.SECONDS), "the container stops");
-        } finally {
-            container.stop();
-        }
-        // Without unsubscribe, a consumer with enable.auto.commit would commit in close.
-        assertEquals(List.of("poll", "unsubscribe", "close"),
-            calls.stream().filter(name -> name.matches("poll|unsubscribe|close|commit.*|handle.*"))
-                .distinct().toList());
-    }
-
-    @Test
-    void aContainerThatGoesOnAfterTheErrorIsReportedOnce() {
-        Inbox abandoning = interruptedInbox();
-        assertTimeoutPreemptively(DEADLINE, () -> {
-            KafkaUtils.setConsumerGroupId("wallet");
-            assertLoggedOnce("may be skipped", () -> {
-                assertThrows(Error.class, () -> abandoning.consume(RECORD));
-                consuming.inbox("other", message -> { }).consume(RECORD);
-            });
-        });
-        assertEquals(1, count("idem.inbox"));
-    }
-
-    /** It ends as one does whose wait is cut short when the application stops. */
-    private Inbox interruptedInbox() {
-        return consuming.inbox("wallet", message -> {
-            throw new InterruptedException();
-        });
-    }
-
     private static void await(BooleanSupplier condition) throws InterruptedException {
         long end = System.nanoTime() + DEADLINE.toNanos();
         while (!condition.getAsBoolean()) {
@@ -205,34 +126,5 @@ class PrivatePartsTest extends DatabaseCase {
                     new Class<?>[] {Connection.class, PGConnection.class}, handler);
             }
         };
-    }
-
-    /** Makes a consumer that always has the record, and notes the names of its methods that are called. */
-    @SuppressWarnings({"deprecation", "removal"})   // Kafka 3 has only this constructor of ConsumerRecords
-    private static ConsumerFactory<Object, Object> consumers(List<String> calls, CountDownLatch closed) {
-        Consumer<Object, Object> consumer = proxy(Consumer.class, (self, method, arguments) -> {
-            calls.add(method.getName());
-            if ("close".equals(method.getName())) {
-                closed.countDown();
-            }
-            return switch (method.getName()) {
-                case "poll" -> new ConsumerRecords<>(Map.of(new TopicPartition("t", 0), List.of(RECORD)));
-                case "metrics" -> Map.of();
-                case "assignment" -> Set.of();
-                default -> null;
-            };
-        });
-        return new DefaultKafkaConsumerFactory<>(
-                Map.of("auto.offset.reset", "earliest", "isolation.level", "read_committed")) {
-            @Override
-            protected Consumer<Object, Object> createRawConsumer(Map<String, Object> settings) {
-                return consumer;
-            }
-        };
-    }
-
-    @SuppressWarnings("unchecked")
-    private static <T> T proxy(Class<? super T> type, InvocationHandler handler) {
-        return (T) Proxy.newProxyInstance(type.getClassLoader(), new Class<?>[] {type}, handler);
     }
 }

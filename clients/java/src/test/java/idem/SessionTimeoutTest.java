@@ -30,7 +30,7 @@ class SessionTimeoutTest extends CallCase {
         Unavailable error = storeAfterTheMinute(transaction -> {
             int pid = db.queryForObject("SELECT pg_backend_pid()", Integer.class);
             db.execute("SET LOCAL idle_in_transaction_session_timeout = 1");
-            ContainerCase.await(() -> !hasSession(pid));
+            ApplicationCase.await(() -> !hasSession(pid));
             return db.queryForObject("SELECT 1", Integer.class);
         });
         assertEquals("25P03", Fault.sqlState(error));

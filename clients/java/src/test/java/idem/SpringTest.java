@@ -32,7 +32,6 @@ import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.TransactionDefinition;
-import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** What only Spring can get wrong. */
@@ -69,15 +68,6 @@ class SpringTest extends DatabaseCase {
             idem.emit("t", 1, "e", "{}");
             status.setRollbackOnly();
         });
-        List<Exception> tooLate = new ArrayList<>();
-        transactions(TransactionDefinition.PROPAGATION_REQUIRED).executeWithoutResult(
-            status -> TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
-                @Override
-                public void afterCompletion(int outcome) {      // where a @TransactionalEventListener runs
-                    tooLate.add(assertThrows(IllegalStateException.class, () -> idem.emit("t", 1, "e", "{}")));
-                }
-            }));
-        assertEquals(1, tooLate.size());
         assertEquals(0, count("idem.outbox"));
     }
 

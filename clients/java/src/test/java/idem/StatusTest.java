@@ -14,6 +14,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -21,8 +22,8 @@ import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** What status and its gauge say. test/long/inbox/spring_consumers.pl takes the brokers away. */
-class StatusTest extends ContainerCase {
+/** What status and its gauge say. */
+class StatusTest extends OwnConsumerCase {
     private final AtomicBoolean repaired = new AtomicBoolean();
 
     @AfterEach
@@ -31,29 +32,31 @@ class StatusTest extends ContainerCase {
     }
 
     @Test
-    void itFollowsAnIdleListener() {
+    void itFollowsAnIdleConsumer() {
         var meters = new SimpleMeterRegistry();
         application.registerBean(SimpleMeterRegistry.class, () -> meters);
         Inbox inbox = inbox("paid", "credit");
         assertEquals(State.STOPPED, inbox.status().state());
 
-        member("paid").mayJoin = false;
-        startWith(new Paid(inbox), new Scripted(record -> write("merely holds", inbox.toString())));
-        // Until its thread has started, the status is that of the other listener.
-        var hasPolled = new AtomicBoolean();
-        member("paid").schedulePollTask(() -> hasPolled.set(true));
-        await(hasPolled::get);
+        startWith();
+        var mayJoin = new AtomicBoolean();
+        consume(inbox, 1, 1, List.of("paid"), () -> new Client() {
+            @Override
+            public ConsumerRecords<byte[], byte[]> poll(Duration timeout) {
+                await(mayJoin::get);
+                return super.poll(timeout);
+            }
+        });
         awaitState(inbox, State.WAITING_FOR_KAFKA);
         Instant beforeJoin = Instant.now();
-        member("paid").mayJoin = true;
+        mayJoin.set(true);
         ConsumerStatus working = awaitState(inbox, State.WORKING);
         assertFalse(working.since().isBefore(beforeJoin));
         assertEquals(List.of("working"), meters.get("idem.consumer.status").tag("consumer", "paid").gauges().stream()
             .filter(gauge -> gauge.value() == 1).map(gauge -> gauge.getId().getTag("state")).toList());
 
-        container("wallet").stop();
         assertEquals(working, inbox.status());
-        container("paid").stop();
+        loops.getFirst().stop().join();
         assertEquals(State.STOPPED, inbox.status().state());
     }
 
@@ -67,8 +70,7 @@ class StatusTest extends ContainerCase {
                 jdbc.execute("DO 'BEGIN RAISE " + condition + "; END'");
             }
         });
-        startWith(new Paid(inbox));
-        member("paid").receive(List.of(event("paid", 0, "p")));
+        consume(inbox, 1, 1).receive(FIRST, 0, "p");
         ConsumerStatus first = awaitState(inbox, state);
         tries.set(0);
         await(() -> tries.get() >= 2);
@@ -86,8 +88,7 @@ class StatusTest extends ContainerCase {
                     await(repaired::get);
                 }
             }));
-        startImpatiently(new Paid(inbox));
-        awaitLog(() -> member("paid").receive(List.of(event("paid", 0, "p"))),
+        awaitLog(() -> consumeImpatiently(inbox).receive(FIRST, 0, "p"),
             "(?s)(event 'p' from paid/0/0: still in the application's code.*){2}");
         assertEquals(State.STALLED, inbox.status().state());
         repair();
@@ -95,27 +96,15 @@ class StatusTest extends ContainerCase {
     }
 
     @Test
-    void soIsAListenerThatHangsOutsideConsume() {
-        Inbox inbox = inbox("wallet", "credit");
-        startImpatiently(new Scripted(record -> {
-            inbox.consume(record);
-            await(repaired::get);
-        }));
-        member("wallet").receive(List.of(event("paid", 0, "p")));
-        awaitEffects("credit p");
-        awaitState(inbox, State.STALLED);
-    }
-
-    @Test
     void butNotOneThatWaitsForThePool() throws SQLException {
         Inbox inbox = inbox("paid", "credit");
-        startImpatiently(new Paid(inbox));
+        Client client = started(consumeImpatiently(inbox));
         List<Connection> all = new ArrayList<>();
         try {
             while (all.size() < 4) {
                 all.add(jdbc.getDataSource().getConnection());
             }
-            member("paid").receive(List.of(event("paid", 0, "p")));
+            client.receive(FIRST, 0, "p");
             awaitState(inbox, State.WAITING_FOR_DATABASE);
         } finally {
             for (Connection connection : all) {
@@ -125,8 +114,8 @@ class StatusTest extends ContainerCase {
         awaitEffects("credit p");
     }
 
-    private void startImpatiently(Object listener) {
+    private Client consumeImpatiently(Inbox inbox) {
         ConsumerMonitors.of(own.shared()).slowAfter(Duration.ofMillis(200));
-        startWith(listener);
+        return consume(inbox, 1, 1);
     }
 }

@@ -1,6 +1,6 @@
 package idem;
 
-import static idem.ContainerCase.await;
+import static idem.ApplicationCase.await;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 

@@ -21,6 +21,7 @@ import org.springframework.context.SmartLifecycle;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.kafka.core.ConsumerFactory;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /**
@@ -33,20 +34,25 @@ public abstract class TenantShop {
         package shop.tenants;
 
         import idem.Call;
+        import idem.InboxConsumer;
         import idem.TenantShop;
         import javax.sql.DataSource;
         import org.springframework.context.SmartLifecycle;
+        import org.springframework.kafka.core.ConsumerFactory;
 
         class RecipeShop extends TenantShop implements Bank, Tenants, Wallets {
             final Payments payments = new Payments(idem, db, this, "test");
             final PaymentJobs jobs = new PaymentJobs(this, payments);
-            Loyalty loyalty;
 
             protected Call callOf(String tenant) { return payments.callOf(tenant); }
             protected Object context() { return new Payments.Charge(4990); }
             protected void runJobs() { jobs.recover(); jobs.reconcile(); }
-            protected Object listener() { return loyalty = new Loyalty(this, idem, this); }
-            protected void retryDeadLetters() { loyalty.retryDeadLetters(); }
+            protected InboxConsumer consumerOf(String tenant, DataSource pool, ConsumerFactory kafka) {
+                return Loyalty.consumerOf(tenant, pool, this, kafka);
+            }
+            protected InboxConsumer consumerWithoutTenant(ConsumerFactory kafka) {
+                return Loyalty.consumerWithoutTenant(idem, kafka);
+            }
             protected SmartLifecycle workerOf(String tenant, DataSource pool) {
                 return PaymentWorkers.workerOf(tenant, pool, this, "test");
             }
@@ -92,9 +98,9 @@ public abstract class TenantShop {
 
     protected abstract void runJobs();
 
-    protected abstract Object listener();
+    protected abstract InboxConsumer consumerOf(String tenant, DataSource pool, ConsumerFactory<?, ?> kafka);
 
-    protected abstract void retryDeadLetters();
+    protected abstract InboxConsumer consumerWithoutTenant(ConsumerFactory<?, ?> kafka);
 
     protected abstract SmartLifecycle workerOf(String tenant, DataSource pool);
 
@@ -123,11 +129,11 @@ public abstract class TenantShop {
         return charges.contains(callKey) ? answer : null;
     }
 
-    public void addPoint(Message message) {
+    public void addPoint(JdbcTemplate ofTenant, Message message) {
         if (isBroken) {
             throw new IllegalArgumentException("a bug");
         }
-        db.update("UPDATE wallets SET points = points + 1 WHERE customer = ?",
+        ofTenant.update("UPDATE wallets SET points = points + 1 WHERE customer = ?",
             Long.valueOf(new String(message.value(), UTF_8)));
     }
 

@@ -2,7 +2,6 @@ package idem;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
@@ -26,9 +25,10 @@ import org.springframework.beans.BeanUtils;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.core.io.ClassPathResource;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
 
 /** The recipe for a routing data source, with two tenants that have the same customer, invoice and key. */
-class TenantsTest extends ContainerCase {
+class TenantsTest extends OwnConsumerCase {
     /** North always has a schema in the default database. South has one there too, or a database of its own. */
     enum Layout { SCHEMAS, DATABASES }
 
@@ -76,7 +76,7 @@ class TenantsTest extends ContainerCase {
 
     @AfterEach
     void closeShop() {
-        application.close();
+        stopConsumers();
         shop.idem.close();
     }
 
@@ -156,52 +156,46 @@ class TenantsTest extends ContainerCase {
 
     @ParameterizedTest
     @EnumSource
-    void theListenerAppliesEventsAndRequeuedDeadLettersInTheirTenants(Layout layout) {
+    void theConsumersApplyEventsAndRequeuedDeadLettersInTheirTenants(Layout layout) {
         open(layout);
-        settings.clear();
-        application.registerBean("routed", Idem.class, () -> shop.idem);
-        String log = logOf(() -> {
-            startWith(shop.listener());
-            shop.retryDeadLetters();
-            member("loyalty").receive(
-                List.of(orderPlaced("north", 0), orderPlaced("south", 1), orderPlaced("north", 2)));
-            await(() -> member("loyalty").committedOffset == 3);
-        });
+        startConsumers();
+        publish(orderPlaced("north", 0), orderPlaced("south", 1), orderPlaced("north", 2));
+        awaitOffsets(3L, 3L, 3L);
         assertEquals(List.of("2", "1"), points());
-        assertFalse(log.lines().anyMatch(line -> line.matches(".*(WARN|ERROR).*loyalty:.*")), log);
 
         shop.isBroken = true;
-        member("loyalty").receive(List.of(orderPlaced("north", 3), orderPlaced("south", 4)));
-        await(() -> member("loyalty").committedOffset == 5);
-        requeueAndApply(shop::retryDeadLetters);
+        publish(orderPlaced("north", 3), orderPlaced("south", 4));
+        awaitOffsets(5L, 5L, 5L);
+        requeueAndApply(() -> { });
         assertEquals(List.of("3", "2"), points());
     }
 
     @Test
-    void withoutADefaultDatabaseTheListenerStartsAndItsFirstRecordWaitsForAnUnknownTenant() {
-        open(Layout.SCHEMAS);
-        shop.route(null, Map.of("north", north));
-        settings.clear();
-        startWith(shop.listener());
-        awaitLog(() -> member("loyalty").receive(List.of(orderPlaced("south", 0))), "trying again each second");
-
-        shop.route(null, Map.of("north", north, "south", south.get(Layout.SCHEMAS)));
-        member("loyalty").receive(List.of(orderPlaced("south", 0)));    // only if the container has gone back
-        await(() -> member("loyalty").committedOffset == 1);
-        assertEquals(List.of("0", "1"), points());
+    void aTenantWithAnErrorSkipsNoRecordAndHoldsUpNoOther() {
+        open(Layout.DATABASES);
+        var inSouth = new JdbcTemplate(shop.poolOf("south"));
+        inSouth.execute("ALTER TABLE wallets RENAME TO hidden");
+        try {
+            startConsumers();
+            awaitLog(() -> publish(orderPlaced("north", 0), orderPlaced("south", 1), orderPlaced("north", 2)),
+                "42P01.*waiting for a repair");
+            awaitOffsets(3L, 1L, 3L);
+        } finally {
+            inSouth.execute("ALTER TABLE hidden RENAME TO wallets");
+        }
+        awaitOffsets(3L, 3L, 3L);
+        assertEquals(List.of("2", "1"), points());
     }
 
     @Test
     void aRecordWithoutATenantIsADeadLetterInTheDefaultDatabaseAndHoldsUpNoOther() {
         open(Layout.DATABASES);
-        settings.clear();
-        startWith(shop.listener());
-        List<ConsumerRecord<Object, Object>> records =
-            List.of(orderPlaced("north", 0), orderPlaced("north", 1), orderPlaced("south", 2));
+        startConsumers();
+        var records = List.of(orderPlaced("north", 0), orderPlaced("north", 1), orderPlaced("south", 2));
         records.get(0).headers().remove("tenant");
         records.get(1).headers().remove("tenant").add("tenant", null);
-        member("loyalty").receive(records);
-        await(() -> member("loyalty").committedOffset == 3);
+        clients.forEach(client -> client.receive(records));
+        awaitOffsets(3L, 3L, 3L);
         assertEquals(List.of("0", "1"), points());
         assertEquals(2, count("idem.dead_letter WHERE error LIKE '%no tenant%' AND value = '42'"));
     }
@@ -215,7 +209,7 @@ class TenantsTest extends ContainerCase {
             if (setsPath) {
                 shop.db.execute("SET LOCAL search_path = tenant_" + text(message.header("tenant")) + ", public");
             }
-            shop.addPoint(message);
+            shop.addPoint(shop.db, message);
         });
         shop.isBroken = true;
         TENANTS.forEach(tenant -> shop.runAs(tenant, () -> inbox.handle(Message.from(orderPlaced(tenant, 0)))));
@@ -239,8 +233,27 @@ class TenantsTest extends ContainerCase {
         return pool;
     }
 
-    private static ConsumerRecord<Object, Object> orderPlaced(String tenant, long offset) {
-        var record = new ConsumerRecord<Object, Object>("shop.orders", 0, offset, null, "42".getBytes(UTF_8));
+    /** Those of north, of south, and of records without a tenant, each with Kafka's mock in place of its client. */
+    private void startConsumers() {
+        var kafka = new DefaultKafkaConsumerFactory<>(Map.of());
+        TENANTS.forEach(tenant -> consume(shop.consumerOf(tenant, shop.poolOf(tenant), kafka).inbox(), 1, 1));
+        consume(shop.consumerWithoutTenant(kafka).inbox(), 1, 1);
+    }
+
+    @SafeVarargs
+    private void publish(ConsumerRecord<byte[], byte[]>... records) {
+        for (ConsumerRecord<byte[], byte[]> record : records) {
+            clients.forEach(client -> client.receive(List.of(record)));
+        }
+    }
+
+    private void awaitOffsets(Long... expected) {
+        await(() -> clients.stream().map(client -> client.commits.get(FIRST))
+            .map(committed -> committed == null ? 0 : committed.offset()).toList().equals(List.of(expected)));
+    }
+
+    private static ConsumerRecord<byte[], byte[]> orderPlaced(String tenant, long offset) {
+        var record = new ConsumerRecord<byte[], byte[]>("paid", 0, offset, null, "42".getBytes(UTF_8));
         Map.of("ce_id", UUID.randomUUID().toString(), "ce_type", "order-placed", "tenant", tenant)
             .forEach((name, value) -> record.headers().add(name, value.getBytes(UTF_8)));
         return record;
@@ -289,7 +302,7 @@ class TenantsTest extends ContainerCase {
 
     private void requeueAndApply(Runnable job) {
         shop.isBroken = false;
-        executeInEach("SELECT inbox_requeue(consumer, topic => 'shop.orders') "
+        executeInEach("SELECT inbox_requeue(consumer, topic => 'paid') "
             + "FROM idem.open_letters WHERE state = 'dead' GROUP BY consumer");
         repeatUntil(job, () -> queryEach("SELECT count(*) FROM idem.open_letters").equals(List.of("0", "0")));
     }

@@ -64,7 +64,7 @@ public class Traced {
                 new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
             kafka.subscribe(List.of(topic));
             while (true) {
-                kafka.poll(Duration.ofSeconds(1)).forEach(inbox::consume);
+                kafka.poll(Duration.ofSeconds(1)).forEach(record -> inbox.handle(Message.from(record)));
                 inbox.handleRequeued();
             }
         }

@@ -14,7 +14,7 @@ import java.util.List;
 import org.junit.jupiter.api.Test;
 
 /** The choice of a tracer and a propagator. The application has two beans of Idem, and still gets only one warning. */
-class TracingBeansTest extends ContainerCase {
+class TracingBeansTest extends ApplicationCase {
     @Test
     void twoPropagatorsAreReported() {
         declareTracers("agent");

@@ -182,9 +182,8 @@ public class TracingGuideTest extends OwnConsumerCase {
     void thePredicateDropsTheStatementsOfEachLoopAndKeepsEffectsAndCalls() {
         declare("AgentTracing", "shop.tracing.IdleStatements");
         application.registerBean("worker", SmartLifecycle.class, () -> untracedSms().work(1));
-        Inbox ofListener = observed.inbox("listener", message -> { });
-        startWith(new Paid(ofListener));
-        ofListener.handleRequeued();
+        startWith();
+        observed.inbox("own loop", message -> { }).handleRequeued();
         Client client = consume(observed.inbox("wallet", message -> observe("jdbc.query")), 1, 1);
         await(() -> Stream.of("idem-sms-", "idem-wallet-").allMatch(connectedThreads.toString()::contains));
 

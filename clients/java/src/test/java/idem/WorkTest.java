@@ -1,7 +1,7 @@
 package idem;
 
-import static idem.ContainerCase.await;
-import static idem.ContainerCase.awaitLog;
+import static idem.ApplicationCase.await;
+import static idem.ApplicationCase.awaitLog;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;

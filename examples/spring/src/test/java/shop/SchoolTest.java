@@ -12,8 +12,11 @@ import static org.mockito.Mockito.verifyNoInteractions;
 import static org.mockito.Mockito.when;
 import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.post;
 
+import idem.Idem;
+import idem.Inbox;
 import idem.Inbox.Outcome;
 import idem.Message;
+import idem.Testing;
 import java.time.Duration;
 import java.util.List;
 import java.util.UUID;
@@ -31,7 +34,6 @@ import org.springframework.test.context.bean.override.mockito.MockitoBean;
 import org.springframework.test.web.servlet.MockMvc;
 import org.springframework.test.web.servlet.setup.MockMvcBuilders;
 import org.springframework.web.context.WebApplicationContext;
-import shop.enrollment.Enrollment;
 import shop.payments.Bank;
 import shop.payments.Payment;
 
@@ -52,14 +54,14 @@ class SchoolTest {
     @Autowired
     private SmartLifecycle paymentWorker;
     @Autowired
-    private Enrollment enrollment;
-    @Autowired
     private JdbcTemplate db;
     private MockMvc web;
+    private Inbox enrollment;
 
     @BeforeEach
     void empty(WebApplicationContext context) {
         web = MockMvcBuilders.webAppContextSetup(context).build();
+        enrollment = Testing.inboxOf(context.getBean(Idem.class), "enrollment");
         paymentWorker.stop();       // or it might call the mock while a test sets that up
         db.execute("SELECT idem.test_reset(); TRUNCATE payment, seat, refund");
     }
@@ -125,8 +127,8 @@ class SchoolTest {
         pay("one", PURCHASE);
         pay("two", PURCHASE);
         for (UUID eventId : db.queryForList("SELECT event_id FROM idem.test_events()", UUID.class)) {
-            assertThat(deliver(enrollment.inbox(), eventId)).isEqualTo(Outcome.APPLIED);
-            assertThat(deliver(enrollment.inbox(), eventId)).isEqualTo(Outcome.DUPLICATE);
+            assertThat(deliver(enrollment, eventId)).isEqualTo(Outcome.APPLIED);
+            assertThat(deliver(enrollment, eventId)).isEqualTo(Outcome.DUPLICATE);
         }
 
         assertThat(column("SELECT offering_id FROM seat")).containsExactly("sql-101");
@@ -160,7 +162,8 @@ class SchoolTest {
     void anEventWithCardDataBecomesAMaskedLetter() {
         byte[] value = "{\"card\": {\"pan\": \"4111\"}}".getBytes(UTF_8);
         // deliver would throw the handler's exception, and store no dead letter.
-        enrollment.inbox().handle(new Message("payments.payment-authorized", 0, 0, "event-1", null, value, List.of()));
+        List<byte[]> headers = List.of("ce_type".getBytes(UTF_8), "payments.payment-authorized".getBytes(UTF_8));
+        enrollment.handle(new Message("payments.payment-authorized", 0, 0, "event-1", null, value, headers));
 
         assertThat(column("SELECT convert_from(value, 'UTF8') FROM idem.dead_letter WHERE masked"))
             .containsExactly("{\"card\": {\"pan\": \"***\"}}");
@@ -175,7 +178,7 @@ class SchoolTest {
     private void payAndFailOver(String key) throws Exception {
         assertThat(pay(key, PURCHASE).getStatus()).isEqualTo(201);
         UUID eventId = db.queryForObject("SELECT event_id FROM idem.test_events()", UUID.class);
-        assertThat(deliver(enrollment.inbox(), eventId)).isEqualTo(Outcome.APPLIED);
+        assertThat(deliver(enrollment, eventId)).isEqualTo(Outcome.APPLIED);
         db.execute("SELECT idem.test_reset(); TRUNCATE payment");
     }
 

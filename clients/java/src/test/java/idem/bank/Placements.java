@@ -49,6 +49,10 @@ public class Placements {
 
         @Idempotent("stray")
         void helper() { }
+
+        @Idempotent(value = "later", mask = "card_number")
+        @PostMapping("/masked")
+        void masked() { }
     }
 
     @Component

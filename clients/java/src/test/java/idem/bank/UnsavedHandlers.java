@@ -3,9 +3,11 @@ package idem.bank;
 import idem.Idempotent;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.LockModeType;
+import jakarta.persistence.Timeout;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
+import org.hibernate.LockMode;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.factory.annotation.Autowired;
@@ -115,6 +117,14 @@ public class UnsavedHandlers {
             case "refresh" -> {
                 Wallet wallet = entityManager.find(Wallet.class, 1L);
                 entityManager.refresh(wallet, LockModeType.PESSIMISTIC_WRITE);
+                wallet.balance = 50;
+            }
+            case "lockWithTimeout" ->
+                entityManager.find(Wallet.class, 1L, LockModeType.PESSIMISTIC_WRITE, Timeout.s(60)).balance = 50;
+            case "lockOfHibernate" -> entityManager.find(Wallet.class, 1L, LockMode.PESSIMISTIC_WRITE).balance = 50;
+            case "refreshWithTimeout" -> {
+                Wallet wallet = entityManager.find(Wallet.class, 1L);
+                entityManager.refresh(wallet, LockModeType.PESSIMISTIC_WRITE, Timeout.s(60));
                 wallet.balance = 50;
             }
             case "repository" -> {

@@ -1,7 +1,5 @@
 package idem.conformance;
 
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import idem.BadRequest;
@@ -12,7 +10,9 @@ import jakarta.persistence.EntityManagerFactory;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
+import java.util.Optional;
 import java.util.concurrent.Executors;
+import javax.sql.DataSource;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
@@ -21,20 +21,24 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionStatus;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.ObjectMapper;
 
-/** The package's service for test/conformance. Its argument is jdbc or jpa. */
+/** The package's service for test/conformance. Its argument is jdbc, jpa or jpa-listener. */
 @SpringBootApplication
 public class Service {
     private static final int BACKLOG = 128;
 
     public static void main(String[] arguments) throws IOException {
         ApplicationContext spring = SpringApplication.run(Service.class);
-        Stack stack = "jpa".equals(arguments[0])
+        Stack stack = arguments[0].startsWith("jpa")
             ? new Stack.Jpa(SharedEntityManagerCreator.createSharedEntityManager(
                 spring.getBean(EntityManagerFactory.class)))
             : new Stack.Jdbc(spring.getBean(JdbcTemplate.class));
         PlatformTransactionManager transactions = spring.getBean(PlatformTransactionManager.class);
-        var routes = new Routes(spring.getBean(Idem.class), stack, transactions);
+        Optional<Listeners> listeners = arguments[0].endsWith("listener")
+            ? Optional.of(new Listeners(spring.getBean(DataSource.class), transactions)) : Optional.empty();
+        var routes = new Routes(spring.getBean(Idem.class), stack, transactions, listeners);
 
         int port = Integer.parseInt(System.getenv("PORT"));
         HttpServer server = HttpServer.create(new InetSocketAddress(InetAddress.getLoopbackAddress(), port), BACKLOG);

@@ -1,55 +1,37 @@
 package shop.enrollment;
 
-import idem.Idem;
-import idem.Inbox;
-import idem.InboxConsumer;
-import idem.Message;
+import idem.Idempotent;
 import jakarta.persistence.EntityManager;
+import java.util.List;
 import java.util.UUID;
-import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
-import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Profile;
-import org.springframework.kafka.core.ConsumerFactory;
+import org.springframework.kafka.annotation.KafkaListener;
+import org.springframework.messaging.MessageHeaders;
+import org.springframework.messaging.handler.annotation.Payload;
 import org.springframework.stereotype.Component;
 import tools.jackson.databind.JsonNode;
-import tools.jackson.databind.json.JsonMapper;
 
 /** One seat per learner and offering. */
 @Component
 @Profile("enrollment")
-public class Enrollment {
-    private static final String NAME = "enrollment";    // of the consumer group, and in the inbox
-    private static final String[] SECRETS =
-        {"payment_method_token", "card_number", "pan", "security_code", "cvc", "cvv"};
+class Enrollment {
+    private static final String AUTHORIZED = "payments.payment-authorized";     // both the topic and the type
+    private static final List<String> SECRETS =
+        List.of("payment_method_token", "card_number", "pan", "security_code", "cvc", "cvv");
 
     private final EntityManager rows;
-    private final JsonMapper json;
-    private final Inbox inbox;
 
-    Enrollment(Idem idem, EntityManager rows, JsonMapper json) {
+    Enrollment(EntityManager rows) {
         this.rows = rows;
-        this.json = json;
-        inbox = idem.inbox(NAME, this::giveSeat).mask(SECRETS);
-    }
-
-    /** Tests turn it off, and hand their events to the inbox. */
-    @Bean
-    @ConditionalOnBooleanProperty(name = "spring.kafka.listener.auto-startup", matchIfMissing = true)
-    InboxConsumer enrollmentConsumer(ConsumerFactory<?, ?> kafka) {
-        return InboxConsumer.of(inbox, kafka, "payments.payment-authorized").group(NAME);
-    }
-
-    public Inbox inbox() {
-        return inbox;
     }
 
     /** If two instances give the same seat at once, a constraint fails one, whose next attempt sees that seat. */
-    private void giveSeat(Message message) {
-        JsonNode event = json.readTree(message.value());
-        for (String secret : SECRETS) {
-            if (event.findValue(secret) != null || message.header(secret) != null) {
-                throw new IllegalArgumentException("the event carries a payment token or card data");
-            }
+    @Idempotent(value = "enrollment", types = AUTHORIZED,
+        mask = {"payment_method_token", "card_number", "pan", "security_code", "cvc", "cvv"})
+    @KafkaListener(topics = AUTHORIZED)
+    void giveSeat(@Payload JsonNode event, MessageHeaders headers) {
+        if (SECRETS.stream().anyMatch(secret -> event.findValue(secret) != null || headers.containsKey(secret))) {
+            throw new IllegalArgumentException("the event carries a payment token or card data");
         }
         UUID payment = UUID.fromString(event.required("payment_id").stringValue());
         String call = event.required("call_id").stringValue();

@@ -29,12 +29,11 @@ public class Payments {
     private final Bank bank;
     private final Call<Purchase, Bank.Verdict> call;
 
-    Payments(Idem idem, EntityManager rows, Bank bank, @Value("${idem.namespace}") String namespace,
-            @Value("${bank.dedup-window}") Duration dedupWindow) {
+    Payments(Idem idem, EntityManager rows, Bank bank, @Value("${bank.dedup-window}") Duration dedupWindow) {
         this.idem = idem;
         this.rows = rows;
         this.bank = bank;
-        call = idem.call("payment", Purchase.class).namespace(namespace).timeout(TIMEOUT).dedupWindow(dedupWindow)
+        call = idem.call("payment", Purchase.class).timeout(TIMEOUT).dedupWindow(dedupWindow)
             .prepare(attempt -> rows.persist(new Payment(attempt)))
             .send(bank::capture)
             .respond(Payments::respond)

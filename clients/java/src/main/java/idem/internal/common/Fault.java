@@ -68,7 +68,8 @@ public enum Fault {
         "org.springframework.web.reactive.function.client.WebClientException");
     private static final List<String> PARSER_ERRORS = List.of(
         "com.fasterxml.jackson.core.JacksonException", "tools.jackson.core.JacksonException",
-        "com.google.protobuf.InvalidProtocolBufferException");
+        "com.google.protobuf.InvalidProtocolBufferException",
+        "org.springframework.messaging.handler.annotation.support.MethodArgumentNotValidException");
 
     /** A schema registry's deserializers raise these too, while the registry is unavailable. */
     private static final List<String> KAFKA_RETRIABLE = List.of("org.apache.kafka.common.errors.RetriableException");

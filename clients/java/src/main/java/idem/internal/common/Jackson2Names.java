@@ -35,7 +35,8 @@ final class Jackson2Names extends JacksonAnnotationIntrospector {
             || offset + 1 < method.length() && Character.isUpperCase(method.charAt(offset + 1)));
 
     private static final long serialVersionUID = 1L;
-    private static final Pattern ACCESSOR = Pattern.compile("(?:get|is|set)(\\p{Lu}*)(.*)");
+    private static final Pattern ACCESSOR = Pattern.compile("(?:get|is|set)(.*)");
+    private static final Pattern INITIALS = Pattern.compile("^\\p{Lu}+");
 
     /** The names of a property such as that of getIBAN, which is iban to Jackson 2, and IBAN to Jackson 3. */
     private record Names(String inJackson2, String inJackson3) {
@@ -135,9 +136,13 @@ final class Jackson2Names extends JacksonAnnotationIntrospector {
             .findProperties().stream().filter(BeanPropertyDefinition::couldSerialize).toList();
     }
 
-    /** All capitals that follow the prefix become small letters. */
     private static String nameInJackson2(AnnotatedMethod accessor) {
         Matcher parts = ACCESSOR.matcher(accessor.getName());
-        return parts.matches() ? parts.group(1).toLowerCase(Locale.ROOT) + parts.group(2) : accessor.getName();
+        return parts.matches() ? withSmallInitials(parts.group(1)) : accessor.getName();
+    }
+
+    /** Jackson 2 turned all capitals that follow an accessor's prefix into small letters. */
+    static String withSmallInitials(String name) {
+        return INITIALS.matcher(name).replaceFirst(capitals -> capitals.group().toLowerCase(Locale.ROOT));
     }
 }

@@ -3,80 +3,68 @@ package idem.internal.common;
 import static idem.internal.common.Redaction.safeToLog;
 
 import idem.Misuse;
-import java.io.IOException;
-import java.io.UncheckedIOException;
-import org.springframework.core.SpringVersion;
-import org.springframework.util.ClassUtils;
+import java.lang.reflect.Type;
+import tools.jackson.core.JacksonException;
+import tools.jackson.databind.DeserializationFeature;
+import tools.jackson.databind.ObjectMapper;
 
-/**
- * Jackson 2 or 3, whichever the application's Spring uses. The mapper is the package's own, so that a change of the
- * application's settings can't make the context of an open record unreadable.
- */
+/** Writes and reads JSON with the {@link Mappers}. */
 public final class Json {
-    /** It writes NaN and the infinities without quotes, so that they can be told from strings. */
-    interface Mapper {
-        String write(Object value) throws IOException;
-
-        /** Fails for an object of which nothing would be written. */
-        String writeStrictly(Object value) throws IOException;
-
-        <T> T read(String text, Class<T> type) throws IOException;
-    }
-
-    private static final Mapper MAPPER = find();
+    /** For events and responses. It is one for the process, since Response.json belongs to no application. */
+    private static volatile ObjectMapper published = Mappers.WRITER;
 
     private Json() { }
 
+    public static void publishAs(JsonFormat format) {
+        published = format == JsonFormat.JACKSON2 ? Mappers.writerLikeJackson2() : Mappers.WRITER;
+    }
+
     /** For the package's own values. */
     public static String text(Object value) {
-        try {
-            return mapper().write(value);
-        } catch (IOException error) {
-            throw new UncheckedIOException(error);
-        }
+        return Mappers.WRITER.writeValueAsString(value);
     }
 
     /** For a response's body, which is stored as bytes, and so may have any character. */
     public static String document(Object value) {
-        return value instanceof String text ? text : writeArgument("the response's document", value, false);
+        return value instanceof String text ? text : writeArgument("the response's document", value, published);
     }
 
     /** For an event's payload. */
     public static String payload(Object value) {
-        return forJsonb("the event's payload", value, false);
+        return forJsonb("the event's payload", value, published);
     }
 
-    /** For a call's context, which the provider must not get with defaults in place of its values. */
+    /** For a call's context, which only the package reads. */
     public static String context(Object value) {
-        return forJsonb("the call's context", value, true);
+        return forJsonb("the call's context", value, Mappers.WRITER);
     }
 
     public static <T> T read(String text, Class<T> type) {
-        try {
-            return mapper().read(text, type);
-        } catch (IOException error) {
-            throw new UncheckedIOException(error);
-        }
+        return Mappers.READER.readValue(text, type);
+    }
+
+    /** An event that lacks a primitive, such as its amount, must not pass for one with a zero. */
+    public static Object readPayload(byte[] json, Type type) {
+        return Mappers.READER.readerFor(Mappers.READER.constructType(type))
+            .with(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES).readValue(json);
     }
 
     /** A String is JSON text already. */
-    private static String forJsonb(String name, Object value, boolean strictly) {
-        String json = value instanceof String text ? finite(name, text) : writeArgument(name, value, strictly);
+    private static String forJsonb(String name, Object value, ObjectMapper mapper) {
+        String json = value instanceof String text ? finite(name, text) : writeArgument(name, value, mapper);
         return Storable.json(name, json);
     }
 
-    private static String writeArgument(String name, Object value, boolean strictly) {
-        Mapper mapper = mapper();
-        String json;
+    private static String writeArgument(String name, Object value, ObjectMapper mapper) {
         try {
-            json = strictly ? mapper.writeStrictly(value) : mapper.write(value);
-        } catch (IOException error) {
-            throw new UncheckedIOException(advice(name, value) + ": " + error, error);
-        } catch (RuntimeException error) {      // Jackson 3's, whose class the application may count on
-            error.addSuppressed(new Misuse(advice(name, value)));
+            return finite(name, mapper.writeValueAsString(value));
+        } catch (JacksonException | Misuse error) {
+            if (Fault.causes(error).getLast() instanceof Misuse refusal) {      // Jackson wraps that of a member
+                throw new Misuse("in " + name + ", " + refusal.getMessage(), error);
+            }
+            error.addSuppressed(new Misuse(advice(name, value)));       // the application may count on its class
             throw error;
         }
-        return finite(name, json);
     }
 
     private static String finite(String name, String json) {
@@ -105,21 +93,5 @@ public final class Json {
     private static String advice(String name, Object value) {
         return "Jackson could not write " + name + ", a " + value.getClass().getName()
             + "; in place of an entity, pass a record or a Map of its values, or JSON text";
-    }
-
-    private static Mapper mapper() {
-        if (MAPPER == null) {
-            throw new Misuse("idem needs Jackson; add the dependency spring-boot-starter-json");
-        }
-        return MAPPER;
-    }
-
-    private static Mapper find() {
-        boolean has2 = ClassUtils.isPresent("com.fasterxml.jackson.databind.ObjectMapper", Json.class.getClassLoader());
-        boolean has3 = ClassUtils.isPresent("tools.jackson.databind.ObjectMapper", Json.class.getClassLoader());
-        if (has2 && (!has3 || String.valueOf(SpringVersion.getVersion()).startsWith("6."))) {
-            return new Jackson2();
-        }
-        return has3 ? new Jackson3() : null;
     }
 }

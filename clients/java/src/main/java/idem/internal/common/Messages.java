@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import idem.Message;
 import idem.Unhandled;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -12,20 +13,9 @@ import org.apache.kafka.common.header.Header;
 
 /** Makes messages of Kafka's records. */
 public final class Messages {
-    /** Begins the header that spring-kafka's ErrorHandlingDeserializer adds when it yields null for a failure. */
-    private static final String DESERIALIZER_FAILURE = "springDeserializerException";
-
     private Messages() { }
 
     public static Message convert(ConsumerRecord<?, ?> record) {
-        if (isUnreadable(record)) {
-            throw new Unhandled(describeUnreadable(record), null);
-        }
-        return ofReadable(record);
-    }
-
-    /** For a record that no deserializer can have failed on, whatever headers it has brought along. */
-    public static Message ofReadable(ConsumerRecord<?, ?> record) {
         List<byte[]> headers = new ArrayList<>();
         for (Header header : record.headers()) {
             headers.add(header.key().getBytes(UTF_8));
@@ -35,14 +25,11 @@ public final class Messages {
             bytesOfId(record.key()), bytes(record.value()), headers);
     }
 
-    public static boolean isUnreadable(ConsumerRecord<?, ?> record) {
-        return record.key() == null && record.headers().lastHeader(DESERIALIZER_FAILURE + "Key") != null
-            || record.value() == null && record.headers().lastHeader(DESERIALIZER_FAILURE + "Value") != null;
-    }
-
-    public static String describeUnreadable(ConsumerRecord<?, ?> record) {
-        return "the deserializer failed on %s/%d/%d".formatted(record.topic(), record.partition(), record.offset())
-            + ", but an inbox needs the record's bytes; consume with ByteArrayDeserializer, and parse in the effect";
+    /** A dead letter has no timestamp, but it keeps its headers. */
+    public static void addTimeIfAbsent(ConsumerRecord<?, ?> record) {
+        if (record.headers().lastHeader("ce_time") == null && record.timestamp() != ConsumerRecord.NO_TIMESTAMP) {
+            record.headers().add("ce_time", Instant.ofEpochMilli(record.timestamp()).toString().getBytes(UTF_8));
+        }
     }
 
     public static Message withId(Message message, Object id) {

@@ -13,13 +13,14 @@ import static org.apache.kafka.clients.consumer.ConsumerConfig.MAX_POLL_RECORDS_
 import static org.apache.kafka.clients.consumer.ConsumerConfig.METADATA_MAX_AGE_CONFIG;
 
 import idem.Misuse;
-import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicInteger;
+import org.apache.kafka.clients.consumer.CloseOptions;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.springframework.kafka.core.ConsumerFactory;
 import org.springframework.kafka.core.ConsumerFactory.Listener;
@@ -44,7 +45,13 @@ public final class KafkaClients {
     }
 
     public String brokers() {
-        return String.valueOf(factory.getConfigurationProperties().get(BOOTSTRAP_SERVERS_CONFIG));
+        return brokersOf(factory.getConfigurationProperties());
+    }
+
+    /** The setting may be text or a list. */
+    static String brokersOf(Map<String, Object> settings) {
+        Object brokers = settings.get(BOOTSTRAP_SERVERS_CONFIG);
+        return String.valueOf(ConfigDef.parseType(BOOTSTRAP_SERVERS_CONFIG, brokers, ConfigDef.Type.LIST));
     }
 
     /** The factory's group may be that of the listener that this consumer replaces, or that of an unrelated one. */
@@ -88,10 +95,9 @@ public final class KafkaClients {
         }
 
         @Override
-        @SuppressWarnings("deprecation")    // Kafka 3 has no CloseOptions
-        public void close(Duration timeout) {
+        public void close(CloseOptions options) {
             listeners.forEach(listener -> listener.consumerRemoved(id, this));
-            super.close(timeout);
+            super.close(options);
         }
     }
 }

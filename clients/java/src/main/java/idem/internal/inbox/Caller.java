@@ -22,21 +22,12 @@ public interface Caller {
         return false;
     }
 
-    default void enterConsume() { }
-
-    default void leaveConsume() { }
-
     /** Runs an effect, or the function that finds an event's id. */
     default <T> T callHandler(Callable<T> handler) throws Exception {
         return handler.call();
     }
 
     default void pause(Pauses pauses, Duration time) throws InterruptedException {
-        pauses.pause(time);
-    }
-
-    /** Like {@link #pause}, but it does nothing to stay in a consumer group. */
-    default void pauseOutsideGroup(Pauses pauses, Duration time) throws InterruptedException {
         pauses.pause(time);
     }
 }

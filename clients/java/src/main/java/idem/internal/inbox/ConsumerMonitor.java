@@ -10,7 +10,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicReference;
 
-/** Derives the status of one consumer from its listeners and its open calls of consume. */
+/** Derives the status of one consumer from its loops and the work that they have under way. */
 public final class ConsumerMonitor {
     private static final Comparator<ConsumerStatus> PRECEDENCE =
         Comparator.comparing(ConsumerStatus::state).thenComparing(ConsumerStatus::since);

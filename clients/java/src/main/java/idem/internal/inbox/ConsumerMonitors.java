@@ -11,7 +11,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.BiConsumer;
 import java.util.function.Function;
 
-/** The monitors of one database. There is one for each name, since a listener may make an inbox for each record. */
+/** The monitors of one database. There is one for each name, which several inboxes may have. */
 public final class ConsumerMonitors {
     private final Map<InboxName, ConsumerMonitor> byName = new ConcurrentHashMap<>();
     private final Map<Object, Function<InboxName, List<ConsumerStatus>>> sources = new ConcurrentHashMap<>();

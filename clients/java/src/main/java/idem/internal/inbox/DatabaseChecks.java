@@ -1,13 +1,8 @@
 package idem.internal.inbox;
 
-import static idem.internal.common.Redaction.redacted;
-
-import idem.Misuse;
 import idem.Unhandled;
-import idem.internal.common.Fault;
 import idem.internal.transactions.Transaction;
 import idem.internal.transactions.VersionCheck;
-import java.sql.SQLTransientException;
 import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
@@ -16,10 +11,9 @@ import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 
 /** What the consumers of one name ask before they read events: that idem's SQL will do, and that it is in no copy. */
-public final class DatabaseChecks {
+final class DatabaseChecks {
     private static final Log LOG = LogFactory.getLog("idem");
     private static final Duration BETWEEN_LOOKS = Duration.ofSeconds(2);
-    private static final String UNDEFINED_FUNCTION = "42883";
     private static final String IN_COPY = "%s reads no events: this database is a copy (%s), and would take them from "
         + "the original's consumer group. If it has replaced the original, follow docs/recovery.md, or call "
         + "idem_resume() if nothing was lost. For tests, see \"Make a copy for tests\" in docs/backups.md.";
@@ -32,37 +26,27 @@ public final class DatabaseChecks {
 
     private final InboxName name;
     private final AtomicReference<String> lastReason = new AtomicReference<>();
-    private volatile boolean hasPassedOnce;
 
     private DatabaseChecks(InboxName name) {
         this.name = name;
     }
 
-    public static DatabaseChecks of(InboxName name) {
+    static DatabaseChecks of(InboxName name) {
         return name.shared().attached(All.class, () -> new All(new ConcurrentHashMap<>())).byName()
             .computeIfAbsent(name, DatabaseChecks::new);
-    }
-
-    /** For consume, whose thread may have chosen another database than the one that was asked at the start. */
-    public void passOnce(Progress progress) {
-        if (!hasPassedOnce) {
-            pass(progress, false);
-            hasPassedOnce = true;
-        }
     }
 
     /**
      * Waits through outages, and while the database is a copy.
      *
-     * @param mayLackDatabase whether it passes if the data source has no database to give, or one without idem
-     * @return the result of inbox_server() where it has passed, or null if it has passed without a database
+     * @return the result of inbox_server() where it has passed
      * @throws Unhandled after a configuration error, or if the wait is cut short
      */
-    String pass(Progress progress, boolean mayLackDatabase) {
+    String pass(Progress progress) {
         progress.turnTo(name.consumer(), null);
         try {
             while (true) {
-                Answer answer = progress.retry(name.consumer(), () -> ask(progress, mayLackDatabase));
+                Answer answer = progress.retry(name.consumer(), () -> ask(progress));
                 if (answer.copyReason() == null) {
                     return answer.server();
                 }
@@ -76,17 +60,8 @@ public final class DatabaseChecks {
     }
 
     /** It logs each change. */
-    private Answer ask(Progress progress, boolean mayLackDatabase) throws Exception {
-        Answer answer;
-        try {
-            answer = progress.run(name.shared().transaction(), DatabaseChecks::query);
-        } catch (Exception error) {
-            if (!mayLackDatabase || !showsNoDatabase(error)) {
-                throw error;
-            }
-            LOG.debug(name.consumer() + " has no database to ask at its start", redacted(error));
-            return new Answer(null, null);
-        }
+    private Answer ask(Progress progress) throws Exception {
+        Answer answer = progress.run(name.shared().transaction(), DatabaseChecks::query);
         String reason = answer.copyReason();
         String before = lastReason.getAndSet(reason);
         if (reason != null && !reason.equals(before)) {
@@ -95,13 +70,6 @@ public final class DatabaseChecks {
             LOG.info(name.consumer() + " goes on: this database no longer counts as a copy");
         }
         return answer;
-    }
-
-    /** A server's or the driver's error has a SQLSTATE. A pool that has run out of time may have none. */
-    private static boolean showsNoDatabase(Exception error) {
-        String state = Fault.sqlState(error);
-        return UNDEFINED_FUNCTION.equals(state)
-            || state.isEmpty() && !Fault.has(error, SQLTransientException.class) && !Fault.has(error, Misuse.class);
     }
 
     private static Answer query(Transaction transaction) {

@@ -17,25 +17,14 @@ public final class StartGate implements Caller {
     private static final long BETWEEN_CHECKS_MILLIS = 50;
 
     private final InboxName name;
-    private final boolean mayLackDatabase;
     private final Instant since = Instant.now();
     private final Pauses ownPauses = new Pauses();
     private volatile Progress progress;
     private volatile String server;
     private volatile boolean isOpen;
 
-    private StartGate(InboxName name, boolean mayLackDatabase) {
+    public StartGate(InboxName name) {
         this.name = name;
-        this.mayLackDatabase = mayLackDatabase;
-    }
-
-    public static StartGate ofConsumer(InboxName name) {
-        return new StartGate(name, false);
-    }
-
-    /** A listener may choose a tenant's database for each record, and have none before that. Then consume asks. */
-    public static StartGate ofListener(InboxName name) {
-        return new StartGate(name, true);
     }
 
     /** False if the member is stopped first. Another thread asks, so that no silent database delays that stop. */
@@ -74,11 +63,6 @@ public final class StartGate implements Caller {
         ownPauses.pause(time);
     }
 
-    @Override
-    public void pauseOutsideGroup(Pauses ofApplication, Duration time) throws InterruptedException {
-        ownPauses.pause(time);
-    }
-
     private static boolean hasPassedSoon(FutureTask<Boolean> checks) throws InterruptedException {
         try {
             return checks.get(BETWEEN_CHECKS_MILLIS, TimeUnit.MILLISECONDS);
@@ -92,8 +76,7 @@ public final class StartGate implements Caller {
     private boolean passChecks() throws InterruptedException {
         try (Progress own = Progress.ofConsume(name, this)) {
             progress = own;
-            Repairs.repeatUntilDone(name.shared(), own,
-                () -> server = DatabaseChecks.of(name).pass(own, mayLackDatabase));
+            Repairs.repeatUntilDone(name.shared(), own, () -> server = DatabaseChecks.of(name).pass(own));
             return true;
         }
     }

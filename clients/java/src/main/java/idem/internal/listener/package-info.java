@@ -1,2 +1,2 @@
-/** All that serves consume in spring-kafka's listeners. This is no API, and any release may change it. */
+/** Gives a {@code @KafkaListener} with {@code @Idempotent} an InboxConsumer in place of spring-kafka's container. */
 package idem.internal.listener;

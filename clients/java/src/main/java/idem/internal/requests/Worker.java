@@ -7,12 +7,22 @@ import org.springframework.context.SmartLifecycle;
 
 /** What {@link Call#work(int)} returns. Each start begins a new loop. */
 public final class Worker implements SmartLifecycle {
+    private final String operation;
     private final Supplier<WorkLoop<?, ?>> loops;
     private WorkLoop<?, ?> loop;
     private CompletableFuture<Void> allEnded = CompletableFuture.completedFuture(null);
 
-    public Worker(Supplier<WorkLoop<?, ?>> loops) {
+    public Worker(String operation, Supplier<WorkLoop<?, ?>> loops) {
+        this.operation = operation;
         this.loops = loops;
+    }
+
+    public String operation() {
+        return operation;
+    }
+
+    public synchronized WorkerState state() {
+        return loop == null ? WorkerState.STOPPED : loop.state();
     }
 
     @Override

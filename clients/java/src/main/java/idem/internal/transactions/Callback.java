@@ -2,7 +2,9 @@ package idem.internal.transactions;
 
 import idem.Misuse;
 import java.sql.Connection;
+import java.util.Set;
 import java.util.concurrent.Callable;
+import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionStatus;
@@ -20,14 +22,18 @@ public final class Callback {
 
     private final SharedState shared;
     private final TransactionStatus transaction;
+    private final Set<DataSource> sources;      // those through which the transaction has got its connection
+    private final boolean isAlwaysStrict;
     private boolean isWrappedHandler;
     private ServiceBoundaries boundaries;       // only in a wrapped handler with JPA
     private Integer isolation;
     private Misuse refusal;
 
-    Callback(SharedState shared, TransactionStatus transaction) {
+    Callback(SharedState shared, TransactionStatus transaction, Set<DataSource> sources, boolean isAlwaysStrict) {
         this.shared = shared;
         this.transaction = transaction;
+        this.sources = sources;
+        this.isAlwaysStrict = isAlwaysStrict;
     }
 
     /** Declares that this thread's callback is a handler whose services were written to commit by themselves. */
@@ -64,6 +70,14 @@ public final class Callback {
             throw refusal;
         }
         return result;
+    }
+
+    boolean runsOn(DataSource source) {
+        return sources.contains(source);
+    }
+
+    boolean isAlwaysStrict() {
+        return isAlwaysStrict;
     }
 
     /** After the run, whether JPA's remaining changes are to be written. */
@@ -110,7 +124,7 @@ public final class Callback {
         }
     }
 
-    private Misuse refuse(MethodInvocation call, String reason) {
+    Misuse refuse(MethodInvocation call, String reason) {
         refusal = new Misuse(ClassUtils.getQualifiedMethodName(call.getMethod()) + " " + reason
             + "; see docs/existing-spring-service.md");
         return refusal;

@@ -2,7 +2,6 @@ package idem.internal.transactions;
 
 import java.util.ArrayList;
 import javax.sql.DataSource;
-import org.springframework.core.Ordered;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.SimpleConnectionHandle;
@@ -13,7 +12,6 @@ import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.support.DefaultTransactionDefinition;
-import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Tells whether this thread's statements on a data source belong to a transaction that is still to commit. */
@@ -50,16 +48,25 @@ final class CurrentTransaction implements TransactionExecutionListener {
         return TransactionSynchronizationManager.isActualTransactionActive()
             && TransactionSynchronizationManager.isSynchronizationActive()      // not so in afterCompletion
             && TransactionSynchronizationManager.getResource(dataSource) instanceof ConnectionHolder holder
-            && (isOpenIn(manager) || isOpenInAnotherManager(holder))
-            && TransactionSynchronizationManager.getSynchronizations().stream().noneMatch(
-                one -> one instanceof CommitFlag flag && flag.committed);
+            && !Ending.isUnderWayOn(holder) && (isOpenIn(manager) || isOpenInAnotherManager(holder));
     }
 
     @Override
     public void afterBegin(TransactionExecution transaction, Throwable failure) {
-        if (failure == null && TransactionSynchronizationManager.isSynchronizationActive()) {
-            TransactionSynchronizationManager.registerSynchronization(new CommitFlag());
+        if (failure == null && !transaction.isNested() && TransactionSynchronizationManager.isSynchronizationActive()) {
+            TransactionSynchronizationManager.registerSynchronization(
+                new Ending(transaction, TransactionSynchronizationManager.getResource(dataSource)));
         }
+    }
+
+    @Override
+    public void afterCommit(TransactionExecution transaction, Throwable failure) {
+        Ending.finish(transaction);
+    }
+
+    @Override
+    public void afterRollback(TransactionExecution transaction, Throwable failure) {
+        Ending.finish(transaction);
     }
 
     /** An application may have both JDBC's and JPA's, which binds a handle of its own. */
@@ -74,21 +81,6 @@ final class CurrentTransaction implements TransactionExecutionListener {
             return true;
         } catch (IllegalTransactionStateException none) {
             return false;
-        }
-    }
-
-    /** To Spring, a transaction is still open in afterCommit. */
-    private static final class CommitFlag implements TransactionSynchronization {
-        private boolean committed;
-
-        @Override
-        public int getOrder() {
-            return Ordered.HIGHEST_PRECEDENCE;
-        }
-
-        @Override
-        public void afterCommit() {
-            committed = true;
         }
     }
 }

@@ -32,6 +32,7 @@ public final class SharedState {
     private final Pauses callPauses = new Pauses();
     private final Shutdown shutdown = new Shutdown();
     private final Map<Class<?>, Object> attachments = new ConcurrentHashMap<>();
+    private volatile String defaultNamespace;
     private volatile Tracing tracing = Tracing.NONE;
     private volatile Consumer<? super Exception> errorHook = error -> { };
 
@@ -52,6 +53,10 @@ public final class SharedState {
         return dataSource;
     }
 
+    public PlatformTransactionManager manager() {
+        return manager;
+    }
+
     public Statements jdbc() {
         return jdbc;
     }
@@ -67,9 +72,10 @@ public final class SharedState {
     /** This thread must have a transaction in which statements on the data source take part. */
     public void requireTransaction(String subject) {
         if (!current.isOpen()) {
+            Ending.refuseInHook(subject);
             throw new Misuse(subject + " belongs in the transaction of its cause, but none is open on this data "
                 + "source; a method that is called from its own class ignores @Transactional, "
-                + "and a listener must be a plain @EventListener, not a @TransactionalEventListener");
+                + "and a listener must be a plain @EventListener that is not @Async");
         }
     }
 
@@ -101,6 +107,15 @@ public final class SharedState {
 
     public Shutdown shutdown() {
         return shutdown;
+    }
+
+    /** That of calls. It is null or empty if there is none. */
+    public String defaultNamespace() {
+        return defaultNamespace;
+    }
+
+    public void defaultNamespace(String value) {
+        defaultNamespace = value;
     }
 
     public Tracing tracing() {

@@ -1,7 +1,9 @@
 package idem.internal.transactions;
 
 import jakarta.persistence.EntityManager;
+import jakarta.persistence.FindOption;
 import jakarta.persistence.LockModeType;
+import jakarta.persistence.RefreshOption;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Proxy;
 import java.util.Set;
@@ -86,8 +88,15 @@ final class WatchedHolder extends EntityManagerHolder {
         return (EntityManager) Proxy.newProxyInstance(loader, interfaces, reporter);
     }
 
+    /** The methods of JPA 3.2 that take options get them in an array. Hibernate's LockMode is such an option too. */
     private static boolean hasLockMode(Object[] arguments) {
-        return arguments != null
-            && Stream.of(arguments).anyMatch(one -> one instanceof LockModeType && one != LockModeType.NONE);
+        return arguments != null && Stream.of(arguments).anyMatch(argument -> switch (argument) {
+            case LockModeType mode -> mode != LockModeType.NONE;
+            case FindOption[] options -> hasLockMode(options);
+            case RefreshOption[] options -> hasLockMode(options);
+            case Enum<?> mode when "org.hibernate.LockMode".equals(mode.getDeclaringClass().getName()) ->
+                !"NONE".equals(mode.name());
+            case null, default -> false;
+        });
     }
 }

@@ -7,14 +7,11 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.util.List;
 import java.util.Map;
-import org.springframework.boot.context.properties.bind.Binder;
-import org.springframework.core.env.Environment;
 import org.springframework.util.unit.DataSize;
 
 /** The size of the largest body that the wrapper takes into the heap. */
 public record BodyLimit(int bytes) {
     private static final String PROPERTY = "idem.max-body-size";
-    private static final DataSize DEFAULT = DataSize.ofMegabytes(32);
     private static final String PROBLEM = """
         {"title":"Content Too Large","status":413,"detail":"The body of the request is too large."}""";
 
@@ -33,8 +30,8 @@ public record BodyLimit(int bytes) {
     }
 
     /** A negative size means no limit, as in Spring's own properties. No array is longer than an int can count. */
-    public static BodyLimit of(Environment environment) {
-        long bytes = Binder.get(environment).bind(PROPERTY, DataSize.class).orElse(DEFAULT).toBytes();
+    public static BodyLimit of(DataSize size) {
+        long bytes = size.toBytes();
         return new BodyLimit(bytes < 0 || bytes > Integer.MAX_VALUE ? Integer.MAX_VALUE : (int) bytes);
     }
 

@@ -75,9 +75,9 @@ public final class Contexts {
         return Stream.of(new SmallInitial().with(7));
     }
 
-    /** What a service on Spring Boot 3 stores. */
+    /** What a service on Spring Boot 3.5 has stored. */
     public static String writtenByJackson2(Object context) throws IOException {
-        return new Jackson2().writeStrictly(context);
+        return Jackson2.MAPPER.writeValueAsString(context);
     }
 
     /** The values of all fields, with no help from Jackson. */

@@ -11,13 +11,11 @@ import org.junit.jupiter.params.provider.MethodSource;
 import tools.jackson.core.JacksonException;
 import tools.jackson.databind.json.JsonMapper;
 
-/** The mappers of both Spring Boots, whichever of them the tests run on. ContextsTest goes through a call. */
+/** How contexts are written and read. ContextsTest goes through a call. */
 class MappersTest {
     private static final String OF_BOTH = "idem.internal.common.Contexts#ofBoth";
     private static final String OF_JACKSON_2 = "idem.internal.common.Contexts#ofJackson2";
     private static final String OF_JACKSON_3 = "idem.internal.common.Contexts#ofJackson3";
-    private static final Json.Mapper JACKSON_2 = new Jackson2();
-    private static final Json.Mapper JACKSON_3 = new Jackson3();
     private static final JsonMapper DEFAULTS = new JsonMapper();
 
     static class UnreadableFinal {
@@ -26,52 +24,51 @@ class MappersTest {
 
     @ParameterizedTest
     @MethodSource({OF_BOTH, OF_JACKSON_2})
-    void bothReadWhatJackson2HasWritten(Object context) throws IOException {
-        String json = JACKSON_2.writeStrictly(context);
-        assertEquals(fieldsOf(context), fieldsOf(JACKSON_2.read(json, context.getClass())), json);
-        assertEquals(fieldsOf(context), fieldsOf(JACKSON_3.read(json, context.getClass())), json);
+    void jackson3ReadsWhatJackson2HasWritten(Object context) throws IOException {
+        String json = Contexts.writtenByJackson2(context);
+        assertEquals(fieldsOf(context), fieldsOf(Jackson2.MAPPER.readValue(json, context.getClass())), json);
+        assertEquals(fieldsOf(context), fieldsOf(Json.read(json, context.getClass())), json);
     }
 
     @ParameterizedTest
     @MethodSource({OF_BOTH, OF_JACKSON_3})
-    void jackson3ReadsWhatItHasWritten(Object context) throws IOException {
-        String json = JACKSON_3.writeStrictly(context);
-        assertEquals(fieldsOf(context), fieldsOf(JACKSON_3.read(json, context.getClass())), json);
+    void jackson3ReadsWhatItHasWritten(Object context) {
+        String json = Json.context(context);
+        assertEquals(fieldsOf(context), fieldsOf(Json.read(json, context.getClass())), json);
     }
 
     @ParameterizedTest
     @MethodSource({OF_BOTH, OF_JACKSON_2, OF_JACKSON_3})
-    void jackson3WritesWithItsDefaults(Object context) throws IOException {
-        assertEquals(DEFAULTS.writeValueAsString(context), JACKSON_3.write(context));
-        assertEquals(DEFAULTS.writeValueAsString(context), JACKSON_3.writeStrictly(context));
+    void jackson3WritesWithItsDefaults(Object context) {
+        assertEquals(DEFAULTS.writeValueAsString(context), Json.context(context));
     }
 
     @Test
-    void bothWriteNanAndInfinityWithoutQuotes() throws IOException {
+    void nanAndInfinityHaveNoQuotes() {
         Object[] numbers = {Double.NaN, Float.POSITIVE_INFINITY, new double[] {Double.NEGATIVE_INFINITY}, "NaN"};
-        assertEquals("[NaN,Infinity,[-Infinity],\"NaN\"]", JACKSON_2.write(numbers));
-        assertEquals("[NaN,Infinity,[-Infinity],\"NaN\"]", JACKSON_3.write(numbers));
+        assertEquals("[NaN,Infinity,[-Infinity],\"NaN\"]", Json.text(numbers));
     }
 
     @Test
     void annotationsKeepTheNames() throws IOException {
         Object context = new Contexts.Annotated().with("ann");
-        assertEquals(DEFAULTS.readTree(JACKSON_2.write(context)), DEFAULTS.readTree(JACKSON_3.write(context)));
+        assertEquals(DEFAULTS.readTree(Contexts.writtenByJackson2(context)),
+            DEFAULTS.readTree(Json.context(context)));
     }
 
     @Test
-    void jackson3ReadsWhatJackson2HasWrittenWithTheModulesOfSpringBoot() throws IOException {
+    void jackson3ReadsWhatJackson2HasWrittenWithTheModulesOfSpringBoot() {
         assertEquals("AcronymInConstructor{cents=4990, iban=DE02}",
-            fieldsOf(JACKSON_3.read("{\"iban\": \"DE02\", \"cents\": 4990}", Contexts.AcronymInConstructor.class)));
+            fieldsOf(Json.read("{\"iban\": \"DE02\", \"cents\": 4990}", Contexts.AcronymInConstructor.class)));
         assertEquals("Optionals{absent=Optional.empty, present=Optional[a]}",
-            fieldsOf(JACKSON_3.read("{\"absent\": null, \"present\": \"a\"}", Contexts.Optionals.class)));
+            fieldsOf(Json.read("{\"absent\": null, \"present\": \"a\"}", Contexts.Optionals.class)));
     }
 
     @Test
     void aValueThatCannotBeReadIsAnError() {
-        assertThrows(JacksonException.class, () -> JACKSON_3.read("{\"total\": {}}", UnreadableFinal.class));
-        assertThrows(JacksonException.class, () -> JACKSON_3.read("{\"plan\": \"GOLD\"}", Contexts.Enums.class));
+        assertThrows(JacksonException.class, () -> Json.read("{\"total\": {}}", UnreadableFinal.class));
+        assertThrows(JacksonException.class, () -> Json.read("{\"plan\": \"GOLD\"}", Contexts.Enums.class));
         assertThrows(JacksonException.class,
-            () -> JACKSON_3.read("{\"shares\": {\"ann\": \"half\"}}", Contexts.OnlyGetters.class));
+            () -> Json.read("{\"shares\": {\"ann\": \"half\"}}", Contexts.OnlyGetters.class));
     }
 }

@@ -1,4 +1,4 @@
-package idem.internal.inbox;
+package idem.internal.consumer;
 
 import java.time.Duration;
 import java.time.Instant;
@@ -6,25 +6,24 @@ import java.util.stream.Stream;
 import org.apache.kafka.common.Metric;
 
 /** Whether a consumer is in its group. It keeps its partitions while the brokers are away, so only metrics tell. */
-public final class Heartbeats {
+final class Heartbeats {
     private static final Duration SESSION_TIMEOUT = Duration.ofSeconds(45);     // Kafka's default
 
     private long count;
     private Instant last = Instant.now();
 
-    /** The last argument decides until there has been a heartbeat. */
-    public synchronized boolean showMembership(Stream<? extends Metric> metrics, boolean hasJoined) {
+    synchronized boolean showMembership(Stream<? extends Metric> metrics) {
         long now = metrics.filter(metric -> "heartbeat-total".equals(metric.metricName().name()))
             .mapToLong(metric -> ((Number) metric.metricValue()).longValue()).sum();
         if (now > count) {
             count = now;
             last = Instant.now();
         }
-        return now == 0 ? hasJoined : last.plus(SESSION_TIMEOUT).isAfter(Instant.now());
+        return now == 0 || last.plus(SESSION_TIMEOUT).isAfter(Instant.now());
     }
 
     /** When the last one was noticed. */
-    public synchronized Instant last() {
+    synchronized Instant last() {
         return last;
     }
 }

@@ -5,11 +5,10 @@ import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializationFeature;
 import com.fasterxml.jackson.databind.json.JsonMapper;
-import java.io.IOException;
 
-/** The mapper for Spring Boot 3. */
-final class Jackson2 implements Json.Mapper {
-    private final ObjectMapper mapper = JsonMapper.builder()
+/** The package's mapper on Spring Boot 3.5, which wrote the contexts and events of earlier releases. */
+final class Jackson2 {
+    static final ObjectMapper MAPPER = JsonMapper.builder()
         .findAndAddModules()
         .disable(JsonWriteFeature.WRITE_NAN_AS_STRINGS)
         .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
@@ -18,18 +17,5 @@ final class Jackson2 implements Json.Mapper {
         .disable(SerializationFeature.WRITE_DURATIONS_AS_TIMESTAMPS)
         .build();
 
-    @Override
-    public String write(Object value) throws IOException {
-        return mapper.writeValueAsString(value);
-    }
-
-    @Override
-    public String writeStrictly(Object value) throws IOException {
-        return write(value);
-    }
-
-    @Override
-    public <T> T read(String text, Class<T> type) throws IOException {
-        return mapper.readValue(text, type);
-    }
+    private Jackson2() { }
 }

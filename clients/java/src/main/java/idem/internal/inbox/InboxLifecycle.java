@@ -1,11 +1,11 @@
-package idem.internal.listener;
+package idem.internal.inbox;
 
 import idem.internal.transactions.SharedState;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.springframework.context.SmartLifecycle;
 
-/** Its phase stops first. An inbox in its backoff would hold up the listeners, and the web server after them. */
+/** Its phase stops first. A call of handle in its backoff would hold up the end of the application. */
 public final class InboxLifecycle implements SmartLifecycle {
     private final Supplier<Stream<SharedState>> databases;
     private volatile boolean running;
