@@ -84,7 +84,7 @@ CREATE FUNCTION strikes(id uuid, fault text) RETURNS boolean
 CREATE FUNCTION fault() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
 BEGIN
 	IF TG_NAME = 'in_commit' THEN
-		IF strikes(NEW.order_id, 'commit') THEN RAISE NOTICE 'wire: cut'; RAISE 'rolled back'; END IF;
+		IF strikes(NEW.order_id, 'commit') THEN RAISE WARNING 'wire: cut'; RAISE 'rolled back'; END IF;
 	ELSIF strikes(NEW.order_id, 'hidden') THEN RAISE unique_violation;
 	ELSIF strikes(NEW.order_id, 'timeout') THEN RAISE query_canceled;
 	ELSIF strikes(NEW.order_id, 'wrapped') THEN RAISE disk_full;
@@ -331,13 +331,13 @@ sub check_cashback
 	is(exit_status($wallet->{process}), 0, 'Express: SIGTERM ends the wallet');
 	is(scalar(() = ${ $wallet->{said} } =~ /^SMS to customer/mg), $orders, 'Express: which has sent one SMS for each order');
 
-	$node->value('ALTER FUNCTION idem_copy_reason RENAME TO missing', 'shop');
+	$node->value('ALTER FUNCTION idem_claim_calls RENAME TO missing', 'shop');
 	$wallet = background($node, 'node', "$folder/express/wallet.js", $kafka->brokers);
 	is(exit_status($wallet->{process}), 1, 'Express: a fault of work ends the wallet');
 	# The service has to start its work again, for check_payment.
 	wait_until('the fault meets the service too',
-		sub { return scalar slurp_file($node->logfile) =~ /(?:function idem_copy_reason\(\) does not exist.*){2}/s });
-	$node->value('ALTER FUNCTION missing RENAME TO idem_copy_reason', 'shop');
+		sub { return scalar slurp_file($node->logfile) =~ /(?:function idem_claim_calls\([^)]*\) does not exist.*){2}/s });
+	$node->value('ALTER FUNCTION missing RENAME TO idem_claim_calls', 'shop');
 	my $returns = q{idem.open_letters WHERE consumer = 'warehouse' AND event_type = 'order-returned'};
 	wait_until('the warehouse has kept the unknown type too',
 		sub { return $node->value("SELECT count(*) FROM $returns", 'shop') == 2 });
