@@ -6,19 +6,22 @@ import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.kafka.annotation.KafkaListener;
+import org.springframework.scheduling.annotation.EnableScheduling;
+import org.springframework.scheduling.annotation.Scheduled;
 
 /** The listeners of spring_defaults.pl and spring_consumers.pl, which have no setting. It prints idem's health. */
 @EnableAutoConfiguration
-public record Defaults(JdbcTemplate db) {
+@EnableScheduling
+public record Defaults(JdbcTemplate db, HealthIndicator idemHealthIndicator) {
     record Order(String name) { }
 
-    public static void main(String[] arguments) throws InterruptedException {
-        var spring = SpringApplication.run(Defaults.class, arguments);
-        HealthIndicator indicator = spring.getBean("idemHealthIndicator", HealthIndicator.class);
-        while (spring.isRunning()) {
-            System.out.println("health " + indicator.health());
-            Thread.sleep(500);
-        }
+    public static void main(String[] arguments) {
+        SpringApplication.run(Defaults.class, arguments);
+    }
+
+    @Scheduled(fixedDelay = 500)
+    void printHealth() {
+        System.out.println("health " + idemHealthIndicator.health());
     }
 
     @Idempotent(value = "wallet", types = "paid")
