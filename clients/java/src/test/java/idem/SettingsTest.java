@@ -95,6 +95,11 @@ class SettingsTest extends ListenerCase {
     }
 
     @Test
+    void soDoesSpringBoot3() {
+        assertRefused("keep idem's package of 0.16.0", () -> IdemAutoConfiguration.requireSpringBoot("3.5.16"));
+    }
+
+    @Test
     void nothingIsStoredOfAnIgnoredField() {
         var account = new Account();
         Call<Account, Boolean> sms = idem.call("sms", Account.class).timeout(Duration.ofMinutes(1))
