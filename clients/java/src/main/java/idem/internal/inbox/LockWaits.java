@@ -14,7 +14,7 @@ import org.apache.commons.logging.LogFactory;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.RowMapper;
 
-/** Calls the functions that can wait for another member's transaction. In consume, that wait is bounded. */
+/** Calls the functions that can wait for another member's transaction. In a consumer, that wait is bounded. */
 public final class LockWaits {
     static final String ANSWER = "answer";
 
